@@ -39,7 +39,7 @@ func (r *route) settleAll() {
 	for _, l := range r.lanes {
 		l.mu.Lock()
 		l.seal()
-		l.line.Abort(0, "")
+		lineOf(l).Abort(0, "")
 		l.finish(nil)
 		l.mu.Unlock()
 	}

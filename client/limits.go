@@ -142,7 +142,7 @@ func (l *lane) chargedUpTo(limit int64) (sum int64) {
 	if l.open != nil {
 		sum = l.open.charged
 	}
-	for _, it := range l.line.Items() {
+	for _, it := range lineOf(l).Items() {
 		if sum > limit {
 			break
 		}

@@ -98,23 +98,23 @@ func (l *lane) down() bool {
 func (m *monitor) check(ctx context.Context) bool {
 	m.mu.Lock()
 	h := &m.health
-	idle, storing := m.line.Len() == 0 && m.open == nil, h.stored != m.seen
+	idle, storing := lineOf(m.lane).Len() == 0 && m.open == nil, h.stored != m.seen
 	if idle || storing {
 		m.progress = time.Now()
 	}
 	m.noteTransfer()
-	if s := h.stream; s != nil && m.line.Outstanding() > 0 && !s.conn.SilentFor(silentPath) && m.line.Progress().After(m.progress) {
-		m.progress = m.line.Progress() // the batch is still being sent or replicated
+	if s := h.stream; s != nil && lineOf(m.lane).Outstanding() > 0 && !s.conn.SilentFor(silentPath) && lineOf(m.lane).Progress().After(m.progress) {
+		m.progress = lineOf(m.lane).Progress() // the batch is still being sent or replicated
 	}
 	stalled := time.Since(m.progress)
-	if stalled >= hungShard && m.line.Outstanding() > 0 {
+	if stalled >= hungShard && lineOf(m.lane).Outstanding() > 0 {
 		h.proven, h.refused = false, true
 	}
 	s, down, avoided := h.stream, m.down(), h.avoided.Load()
 	// A batch is withheld only from a broker that has been silent for shardPatience already.
 	waited := stalled >= shardPatience || m.withholds()
 	movable := m.open != nil && !m.open.pinned
-	for _, it := range m.line.Items() {
+	for _, it := range lineOf(m.lane).Items() {
 		movable = movable || !it.Value.pinned
 	}
 	m.seen = h.stored
@@ -312,11 +312,11 @@ func (l *lane) suspect() bool {
 // broker does not close its QUIC connections, and a batch that was written to one may be stored, so it
 // could never move to another shard. The caller holds mu.
 func (l *lane) withholds() bool {
-	if l.line.Outstanding() > 0 || !l.suspect() {
+	if lineOf(l).Outstanding() > 0 || !l.suspect() {
 		return false
 	}
 	next := l.open
-	if items := l.line.Items(); len(items) > 0 {
+	if items := lineOf(l).Items(); len(items) > 0 {
 		next = items[0].Value
 	}
 	return next != nil && !next.pinned
@@ -345,7 +345,7 @@ func (l *lane) failed(ticket uint64, err *Error) {
 		h.damagedSince = time.Now()
 	}
 	evacuation := shardPatience + l.p.c.router.Waits().Patience() // the time to find a shard that is served
-	for _, it := range l.line.Items() {
+	for _, it := range lineOf(l).Items() {
 		if it.Ticket == ticket && !it.Value.pinned && time.Since(h.damagedSince) < evacuation {
 			err.Class = Refused
 		}
@@ -375,7 +375,7 @@ func (l *lane) moveTo(to *lane) {
 		return
 	}
 	l.seal()
-	moved := l.line.Withdraw(func(f *flight) bool {
+	moved := lineOf(l).Withdraw(func(f *flight) bool {
 		return !f.pinned && (f.number > to.health.lastAdded || !f.unawaited.Load())
 	})
 	l.health.avoided.Store(true)
@@ -386,7 +386,7 @@ func (l *lane) moveTo(to *lane) {
 	to.seal()
 	for _, it := range moved {
 		it.Value.lane.Store(to)
-		to.line.Push(it)
+		lineOf(to).Push(it)
 	}
 	to.health.lastAdded, to.health.holdsSticky = l.r.batches.Load(), !to.health.proven
 	to.wakeWriter(time.Now())

@@ -69,7 +69,7 @@ type lane struct {
 	probeUntil atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
-	line    *order.Line[*flight]
+	line    *bareLine
 	open    *flight // being filled; not in line yet
 	started bool    // run has been started
 	ended   bool    // takes no more records
@@ -93,6 +93,13 @@ type lane struct {
 	trouble string // why there is no connection; empty when there is one
 }
 
+// bareLine is an [order.Line] without its methods. The compiler would generate those again in every package
+// that uses a client.
+type bareLine order.Line[*flight]
+
+// lineOf returns a lane's line with its methods. It is no method, because its result would then be reachable.
+func lineOf(l *lane) *order.Line[*flight] { return (*order.Line[*flight])(l.line) }
+
 func newLane(p *Publisher, r *route, shard uint32) *lane {
 	cfg := order.Config{
 		Window: window.Narrow, Wait: p.retryWait,
@@ -111,7 +118,7 @@ func newLane(p *Publisher, r *route, shard uint32) *lane {
 		cfg.NewID = p.c.rng.Uint64
 	}
 	return &lane{
-		p: p, r: r, shard: shard, wake: make(chan struct{}, 1), line: order.New[*flight](cfg),
+		p: p, r: r, shard: shard, wake: make(chan struct{}, 1), line: (*bareLine)(order.New[*flight](cfg)),
 		maxBatchBytes: cmp.Or(p.cfg.batchBytes, batchBytes),
 		backoff:       p.c.backoff(),
 	}
@@ -215,7 +222,7 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 		l.r.builders.put(f.builder)
 		return nil, errLaneEnded
 	}
-	if err := l.line.Broken(); err != nil {
+	if err := lineOf(l).Broken(); err != nil {
 		l.r.builders.put(f.builder)
 		return nil, err
 	}
@@ -250,7 +257,7 @@ func (l *lane) seal() {
 	}
 	l.open = nil
 	f.item.Value, f.item.Deadline = f, f.deadline
-	l.line.Push(&f.item)
+	lineOf(l).Push(&f.item)
 	if f.keyless {
 		l.sealedKeyless()
 	}
@@ -272,8 +279,8 @@ func (l *lane) wakeWriter(now time.Time) {
 	}
 	// With nothing in flight, no response will wake run. With only abandoned batches in flight, it
 	// may sleep past this record's deadline.
-	asleep := (l.line.Outstanding() == 0 || l.line.Len() == 0) && l.open != nil && l.open.count == 1
-	if !l.awake && (asleep || !l.line.IsUp() || !l.paced && l.line.Ready(now)) && (!l.held || l.line.Unwritten() > 0) {
+	asleep := (lineOf(l).Outstanding() == 0 || lineOf(l).Len() == 0) && l.open != nil && l.open.count == 1
+	if !l.awake && (asleep || !lineOf(l).IsUp() || !l.paced && lineOf(l).Ready(now)) && (!l.held || lineOf(l).Unwritten() > 0) {
 		l.signal()
 	}
 }
@@ -299,7 +306,7 @@ func (l *lane) end(fatal *Error) {
 func (l *lane) flights(into []*flight) []*flight {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, it := range l.line.Items() {
+	for _, it := range lineOf(l).Items() {
 		into = append(into, it.Value)
 	}
 	if l.open != nil {
@@ -371,7 +378,7 @@ func (l *lane) exit() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.forgetStream()
-	if l.started = l.line.Len() > 0 || l.open != nil; !l.started {
+	if l.started = lineOf(l).Len() > 0 || l.open != nil; !l.started {
 		l.stopMonitor()
 	}
 	return !l.started
@@ -401,36 +408,36 @@ func (l *lane) next(s *publishStream) step {
 			}
 		}()
 	}
-	l.line.Written(now)
+	lineOf(l).Written(now)
 	// Only their responses prove that the batches sent to a deleted log were not stored.
-	if l.fatal != nil && (!logGone(l.fatal) || l.line.Outstanding() == 0) {
+	if l.fatal != nil && (!logGone(l.fatal) || lineOf(l).Outstanding() == 0) {
 		l.seal()
-		l.line.Abort(l.fatal.Code, l.fatal.Message)
+		lineOf(l).Abort(l.fatal.Code, l.fatal.Message)
 	}
 	if l.p.ctx.Err() != nil {
 		l.ended = true
 		l.seal()
-		l.line.Abort(code.Closed, "the publisher was closed")
+		lineOf(l).Abort(code.Closed, "the publisher was closed")
 	}
 	l.expire(now, l.trouble)
-	idle := l.line.Len() == 0 && l.open == nil
+	idle := lineOf(l).Len() == 0 && l.open == nil
 	switch {
 	case idle && l.ended:
 		return step{over: true, retire: true}
 	case idle && l.unlisted:
 		l.unlisted = false
 		return step{over: true}
-	case l.line.Overdue(now):
+	case lineOf(l).Overdue(now):
 		s.leaveShared() // the shared lane may be what is stuck
 		return step{leave: code.New(code.Unavailable, "shard %d: the broker's response is overdue", l.shard)}
-	case s.draining() && l.line.Outstanding() == 0:
+	case s.draining() && lineOf(l).Outstanding() == 0:
 		return step{leave: code.New(code.Unavailable, "shard %d: the connection is being replaced", l.shard)}
 	}
 	st := step{connect: s == nil && !idle}
 	if l.open != nil {
-		st.wakeAt = l.line.Extended(l.open.deadline)
+		st.wakeAt = lineOf(l).Extended(l.open.deadline)
 	}
-	if at, ok := l.line.Wake(now); ok && (st.wakeAt.IsZero() || at.Before(st.wakeAt)) {
+	if at, ok := lineOf(l).Wake(now); ok && (st.wakeAt.IsZero() || at.Before(st.wakeAt)) {
 		st.wakeAt = at
 	}
 	if s == nil || s.draining() || l.fatal != nil {
@@ -441,7 +448,7 @@ func (l *lane) next(s *publishStream) step {
 		return st
 	}
 	st.items = l.take(s, now)
-	st.gather = l.line.Outstanding() > l.pace.Limit() // only singles exceed that
+	st.gather = lineOf(l).Outstanding() > l.pace.Limit() // only singles exceed that
 	if s.move.blocked {
 		st.wakeAt = sooner(st.wakeAt, now.Add(reservePoll))
 	}
@@ -453,7 +460,7 @@ func (l *lane) next(s *publishStream) step {
 
 // finish completes the futures of finished batches and releases their memory. The caller holds mu.
 func (l *lane) finish(p *wire.Published) {
-	for _, d := range l.line.Finished() {
+	for _, d := range lineOf(l).Finished() {
 		f := d.Item.Value
 		switch f.err = d.Err; {
 		case d.Err == nil:

@@ -85,7 +85,7 @@ func (l *lane) leaveOutUnmatched(ticket uint64, err *Error) bool {
 		return false
 	}
 	var whole *Error // set if no record remains
-	amended := l.line.Amend(ticket, func(f *flight) bool {
+	amended := lineOf(l).Amend(ticket, func(f *flight) bool {
 		if f.alone || f.encoded == nil { // it may be a duplicate by its dedup id, which the shard has not checked
 			return false
 		}
@@ -98,7 +98,7 @@ func (l *lane) leaveOutUnmatched(ticket uint64, err *Error) bool {
 		return false
 	})
 	if whole != nil {
-		l.line.Abandon(ticket, whole)
+		lineOf(l).Abandon(ticket, whole)
 	}
 	return amended || whole != nil
 }

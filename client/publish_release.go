@@ -129,7 +129,7 @@ func (p *Publisher) usedStreams() (streams []*publishStream) {
 	for _, r := range p.allRoutes() {
 		for _, l := range r.lanes {
 			l.mu.Lock()
-			if s := l.health.stream; s != nil && !s.draining() && (s.taken > 0 || l.line.Len() == 0 && l.open == nil) {
+			if s := l.health.stream; s != nil && !s.draining() && (s.taken > 0 || lineOf(l).Len() == 0 && l.open == nil) {
 				streams = append(streams, s)
 			}
 			l.mu.Unlock()

@@ -24,7 +24,7 @@ func (l *lane) lost(s *publishStream) {
 	l.forgetStream()
 	l.held = false
 	if s.target.Moved() { // the previous leader's refusals do not apply to the new one
-		l.line.RetryBy(time.Now())
+		lineOf(l).RetryBy(time.Now())
 		l.change = leaderChange{}
 	}
 	l.finish(nil)
@@ -49,7 +49,7 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 	s, err := openPublishStream(ctx, l, target)
 	if err == nil {
 		l.mu.Lock()
-		l.line.Up()
+		lineOf(l).Up()
 		l.health.stream = s
 		l.armExpiry()
 		l.mu.Unlock()
@@ -64,7 +64,7 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.seal()
-		l.line.Abort(e.Code, e.Message)
+		lineOf(l).Abort(e.Code, e.Message)
 		l.finish(nil)
 		return nil
 	}
@@ -76,7 +76,7 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 // the others cannot grow. A stream is exempt until it has stored a batch: a shard that is opening
 // says nothing about the broker's load. The caller holds mu.
 func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
-	s.notBefore = l.line.Extended(now)
+	s.notBefore = lineOf(l).Extended(now)
 	s.move.blocked = false
 	for l.mayTake(now) {
 		l.paced = l.mustPace(now)
@@ -87,15 +87,15 @@ func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 		if !s.reserve(size, now) {
 			break
 		}
-		counted := l.line.Unwritten() == 0 && s.share != nil && s.useful.Load()
+		counted := lineOf(l).Unwritten() == 0 && s.share != nil && s.useful.Load()
 		if l.held = counted && !s.share.Reserve(now); l.held {
 			s.unreserve(size)
 			break
 		}
-		if l.line.Unwritten() == 0 {
+		if lineOf(l).Unwritten() == 0 {
 			l.seal()
 		}
-		it, ok := l.line.Take(now)
+		it, ok := lineOf(l).Take(now)
 		if !ok { // a named producer has stopped, or an old batch still awaits its response
 			s.unreserve(size)
 			if counted {
@@ -115,8 +115,8 @@ func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 
 // nextBatch returns the oldest unwritten batch, or nil if there is none. The caller holds mu.
 func (l *lane) nextBatch() *flight {
-	if queued := l.line.Unwritten(); queued > 0 {
-		return l.line.Items()[l.line.Len()-queued].Value
+	if queued := lineOf(l).Unwritten(); queued > 0 {
+		return lineOf(l).Items()[lineOf(l).Len()-queued].Value
 	}
 	return l.open
 }
@@ -124,7 +124,7 @@ func (l *lane) nextBatch() *flight {
 // mustPace reports whether the next batch must wait although the line's window has space. The caller
 // holds mu.
 func (l *lane) mustPace(now time.Time) bool {
-	if l.p.cfg.external || l.line.Outstanding() < window.Narrow {
+	if l.p.cfg.external || lineOf(l).Outstanding() < window.Narrow {
 		return false
 	}
 	next := l.nextBatch()
@@ -141,11 +141,11 @@ func (l *lane) mayTake(now time.Time) bool {
 	switch {
 	case l.p.cfg.external:
 	case passes && next != nil && next != l.open && next.single():
-		l.line.SetWindow(l.pace.SinglesLimit())
+		lineOf(l).SetWindow(l.pace.SinglesLimit())
 	default:
-		l.line.SetWindow(l.pace.Limit())
+		lineOf(l).SetWindow(l.pace.Limit())
 	}
-	return next != nil && l.line.Ready(now)
+	return next != nil && lineOf(l).Ready(now)
 }
 
 // single reports whether a sealed batch was ended early, by its own record or by the next. Full batches
@@ -171,11 +171,11 @@ type expiry struct {
 
 // nextDeadline returns the deadline of the oldest batch, if there is one. The caller holds mu.
 func (l *lane) nextDeadline() (at time.Time, ok bool) {
-	if items := l.line.Items(); len(items) > 0 {
-		return l.line.Extended(items[0].Deadline), true
+	if items := lineOf(l).Items(); len(items) > 0 {
+		return lineOf(l).Extended(items[0].Deadline), true
 	}
 	if l.open != nil {
-		return l.line.Extended(l.open.deadline), true
+		return lineOf(l).Extended(l.open.deadline), true
 	}
 	return at, false
 }
@@ -197,7 +197,7 @@ func (l *lane) armExpiry() {
 // forgetStream records that the lane has no stream any more. The caller holds mu.
 func (l *lane) forgetStream() {
 	l.noteTransfer()
-	l.line.Lost()
+	lineOf(l).Lost()
 	l.health.stream, l.health.proven = nil, false
 	if l.expiry.armed {
 		l.expiry.armed = false
@@ -227,16 +227,16 @@ func (l *lane) onExpiry() {
 // holds mu.
 func (l *lane) expire(now time.Time, why string) {
 	l.noteTransfer()
-	if l.open != nil && !now.Before(l.line.Extended(l.open.deadline)) {
+	if l.open != nil && !now.Before(lineOf(l).Extended(l.open.deadline)) {
 		l.seal()
 	}
-	l.line.Expire(now, why)
+	lineOf(l).Expire(now, why)
 	l.finish(nil)
 }
 
 // noteTransfer tells the line how recently its connection has moved bytes. The caller holds mu.
 func (l *lane) noteTransfer() {
 	if s := l.health.stream; s != nil {
-		l.line.Transferring(s.conn.Progress())
+		lineOf(l).Transferring(s.conn.Progress())
 	}
 }

@@ -264,7 +264,7 @@ func (s *publishStream) parseError(corr uint64, body []byte) error {
 // checkOwed rejects a response to a batch that was not sent, which could otherwise finish a batch
 // during its encoding. The caller holds the lane's mu.
 func (s *publishStream) checkOwed(ticket uint64) error {
-	if ticket > s.sent.Load() || !s.l.line.Owed(ticket) {
+	if ticket > s.sent.Load() || !lineOf(s.l).Owed(ticket) {
 		return code.New(code.Protocol, "publish lane: response to unknown request %d", ticket)
 	}
 	return nil
@@ -283,7 +283,7 @@ func (s *publishStream) waiting(ticket uint64, body []byte) error {
 		return err
 	}
 	l.noteTransfer() // the upload until now still counts
-	l.line.Waiting(ticket, w.Replicating, time.Now())
+	lineOf(l).Waiting(ticket, w.Replicating, time.Now())
 	return nil
 }
 
@@ -298,8 +298,8 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 	s.release(ticket)
 	s.share.Answered(ticket, true, now)
 	l.pace.Stored(ticket, now)
-	l.line.Acknowledged(ticket, now)
-	l.line.Stored(ticket, p.Reached.Has(wire.ReachedDuplicate))
+	lineOf(l).Acknowledged(ticket, now)
+	lineOf(l).Stored(ticket, p.Reached.Has(wire.ReachedDuplicate))
 	l.refusal.Store(nil)
 	l.fullSince, l.change = time.Time{}, leaderChange{}
 	l.succeeded()
@@ -325,7 +325,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	if err.Code == code.Overloaded {
 		s.leaveShared() // the broker paces and charges a lane as a whole
 	}
-	if l.line.Requeue(ticket, err, (*flight).awaited) || l.leaveOutUnmatched(ticket, err) {
+	if lineOf(l).Requeue(ticket, err, (*flight).awaited) || l.leaveOutUnmatched(ticket, err) {
 		l.finish(nil)
 		l.wakeIfReady()
 		return nil
@@ -333,7 +333,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	settles := l.settles(ticket)
 	abandon := l.abandons(err, time.Now())
 	if abandon || err.Class == Fatal {
-		if err = l.line.Fence(ticket, err); err == nil {
+		if err = lineOf(l).Fence(ticket, err); err == nil {
 			l.wakeIfReady()
 			return nil
 		}
@@ -347,7 +347,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 			l.p.c.cfg.logger.Warn("publishes wait for space", "log", l.r.info.Name, "error", err)
 		}
 	}
-	if (abandon || err.Class == Fatal) && l.line.Amend(ticket, func(f *flight) bool { return f.leaveOut(err, l.r.builders) }) {
+	if (abandon || err.Class == Fatal) && lineOf(l).Amend(ticket, func(f *flight) bool { return f.leaveOut(err, l.r.builders) }) {
 		if err.Details.Refused.Empty() { // each refused record costs a resend of its batch
 			l.maxBatchBytes = min(l.maxBatchBytes, cacheBatchBytes)
 		}
@@ -355,13 +355,13 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 		return nil
 	}
 	if abandon {
-		l.line.Abandon(ticket, err)
-	} else if lost := l.line.Failed(ticket, err, time.Now()); lost {
+		lineOf(l).Abandon(ticket, err)
+	} else if lost := lineOf(l).Failed(ticket, err, time.Now()); lost {
 		l.p.c.cfg.logger.Warn("a shard no longer holds records it had acknowledged",
 			"log", l.r.info.Name, "shard", l.shard, "generation", err.Generation)
 	}
 	if d := l.change.pause(l.p.c, err, leaderChangeTime); d < leaderChangeTime {
-		l.line.RetryBy(time.Now().Add(d))
+		lineOf(l).RetryBy(time.Now().Add(d))
 	}
 	if _, ofRecord := err.Details.Get(code.DetailIndex); !ofRecord && !settles && (err.Code == code.Deleted || err.Code == code.NotFound) {
 		// The log was deleted. The next record looks the name up again.
@@ -370,7 +370,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	}
 	l.finish(nil)
 	l.wakeIfReady()
-	if (err.Code == code.ShuttingDown || err.Code == code.NotLeader) && l.line.Outstanding() == 0 {
+	if (err.Code == code.ShuttingDown || err.Code == code.NotLeader) && lineOf(l).Outstanding() == 0 {
 		return err // reconnect to the current leader
 	}
 	return nil
@@ -379,7 +379,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 // settles reports whether the batch with the ticket settles messages. If so, NotFound may refer to
 // their group rather than the log. The caller holds mu.
 func (l *lane) settles(ticket uint64) bool {
-	for _, it := range l.line.Items() {
+	for _, it := range lineOf(l).Items() {
 		if it.Ticket == ticket {
 			return it.Value.encoded != nil && it.Value.encoded.HasSettlement()
 		}
@@ -389,7 +389,7 @@ func (l *lane) settles(ticket uint64) bool {
 
 // wakeIfReady wakes run after a response if there is more to write. The caller holds mu.
 func (l *lane) wakeIfReady() {
-	if !l.awake && (l.ended || l.open != nil && !l.held || l.health.stream.draining() || l.line.Unwritten() > 0) {
+	if !l.awake && (l.ended || l.open != nil && !l.held || l.health.stream.draining() || lineOf(l).Unwritten() > 0) {
 		l.signal()
 	}
 }

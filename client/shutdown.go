@@ -149,7 +149,7 @@ const retireWait = 250 * time.Millisecond
 // retire tells the shard that the lane's producer has ended, and waits for the response.
 func (l *lane) retire(s *publishStream) {
 	l.mu.Lock()
-	id, failed := l.line.Retired(), l.fatal != nil
+	id, failed := lineOf(l).Retired(), l.fatal != nil
 	l.mu.Unlock()
 	if id == 0 || failed || s == nil {
 		return

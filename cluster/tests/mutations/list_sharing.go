@@ -9,7 +9,7 @@ func sharingRules() []mutation {
 			name: "move-with-responses-outstanding",
 			why:  "A shard that changes lanes with batches in flight loses their outcomes, and later batches may overtake them.",
 			file: "client/publish_lane.go",
-			old:  "	case s.draining() && l.line.Outstanding() == 0:\n",
+			old:  "	case s.draining() && lineOf(l).Outstanding() == 0:\n",
 			new:  "	case s.draining():\n",
 
 			caught: by("cluster/tests/bubble", "TestMoveToTheBulkConnectionResendsNothing"),
