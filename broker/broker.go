@@ -20,13 +20,13 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/ingress"
-	"margay.dev/broker/internal/bootclock"
-	"margay.dev/broker/internal/memory"
-	"margay.dev/broker/internal/peer"
-	"margay.dev/broker/internal/queue"
-	"margay.dev/broker/internal/quota"
-	"margay.dev/broker/internal/scrub"
-	"margay.dev/broker/internal/usage"
+	"margay.dev/broker/internal/accounting/memory"
+	"margay.dev/broker/internal/accounting/quota"
+	"margay.dev/broker/internal/accounting/usage"
+	"margay.dev/broker/internal/clock/brokertime"
+	"margay.dev/broker/internal/delivery/queue"
+	"margay.dev/broker/internal/disk/scrub"
+	"margay.dev/broker/internal/replication/peer"
 	"margay.dev/broker/shard"
 	"margay.dev/internal/audit"
 	"margay.dev/internal/brokerapi"
@@ -158,7 +158,7 @@ func New(cfg Config) (*Broker, error) {
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
 		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits, Tier: cfg.Tier, MemoryFits: b.memory.Fits,
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
-		Steady: cfg.Steady, Boot: bootclock.New(systemBootTime).Now, ChargeSchedule: b.chargeSchedule, Zones: zones,
+		Steady: cfg.Steady, Boot: brokertime.NewBootClock(systemBootTime).Now, ChargeSchedule: b.chargeSchedule, Zones: zones,
 	})
 	b.keys.wall, b.keys.names = b.host.Wall, realNames{table}
 	b.scrub = scrub.New(b.host, cfg.ScrubRate, cfg.ScrubInterval, cfg.Logger, cfg.Registerer)

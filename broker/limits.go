@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/ingress"
-	"margay.dev/broker/internal/memory"
+	"margay.dev/broker/internal/accounting/memory"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 )

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/bootclock"
-	"margay.dev/broker/internal/meter"
-	"margay.dev/broker/internal/peer"
+	"margay.dev/broker/internal/accounting/meter"
+	"margay.dev/broker/internal/clock/brokertime"
+	"margay.dev/broker/internal/replication/peer"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/session"
 )
@@ -67,7 +67,7 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 	}
 	boot := p.Boot
 	if boot == nil {
-		boot = bootclock.New(systemBootTime).Now
+		boot = brokertime.NewBootClock(systemBootTime).Now
 	}
 	cluster, err := host.OpenCluster(host.ClusterConfig{
 		Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate, CatalogCurrent: p.CatalogCurrent,

@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"margay.dev/broker/internal/timetable"
+	"margay.dev/broker/internal/clock/timetable"
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 )

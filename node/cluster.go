@@ -11,9 +11,7 @@ import (
 	"margay.dev/controlplane"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/datadir"
-	"margay.dev/node/internal/joined"
-	"margay.dev/node/internal/membership"
-	"margay.dev/node/internal/standalone"
+	"margay.dev/node/internal/role"
 	"margay.dev/wire/session"
 )
 
@@ -98,16 +96,16 @@ type Membership struct {
 }
 
 // ErrJoin is wrapped by the error of a node that cannot join a cluster with its invitation or its peers.
-var ErrJoin = joined.ErrJoin
+var ErrJoin = role.ErrJoin
 
 // ErrRejoin is wrapped by the error of a member whose directory the cluster can no longer use.
-var ErrRejoin = joined.ErrRejoin
+var ErrRejoin = role.ErrRejoin
 
 // ErrEmpty is wrapped by the error of a node that [Membership.NoCreate] keeps from starting.
-var ErrEmpty = standalone.ErrEmpty
+var ErrEmpty = role.ErrEmpty
 
 // ErrSecret is wrapped by the error of a node that needs [Membership.SecretFile], and cannot use it.
-var ErrSecret = membership.ErrSecret
+var ErrSecret = role.ErrSecret
 
 // MemberDir returns the folder of a data directory that exists once the node is in a cluster.
 func MemberDir(dir string) string { return datadir.Member(dir) }

@@ -5,11 +5,9 @@ package node
 import (
 	"margay.dev/broker"
 	"margay.dev/node/internal/frontend"
-	"margay.dev/node/internal/joined"
-	"margay.dev/node/internal/kafkalistener"
 	"margay.dev/node/internal/keypair"
-	"margay.dev/node/internal/member"
-	"margay.dev/node/internal/registrylistener"
+	"margay.dev/node/internal/listeners"
+	"margay.dev/node/internal/role"
 	"margay.dev/node/internal/server"
 	"margay.dev/node/internal/tiering"
 )
@@ -67,10 +65,10 @@ func (c *Config) internal() server.Config {
 		cfg.Listeners = append(cfg.Listeners, newFuncListener(open))
 	}
 	if c.Kafka != nil {
-		cfg.Listeners = append(cfg.Listeners, kafkalistener.New(kafkalistener.Config(*c.Kafka), c.Cluster == nil))
+		cfg.Listeners = append(cfg.Listeners, listeners.NewKafka(listeners.KafkaConfig(*c.Kafka), c.Cluster == nil))
 	}
 	if c.SchemaRegistry != nil { // after the Kafka listener, to whose registration it adds
-		cfg.Listeners = append(cfg.Listeners, registrylistener.New(registrylistener.Config(*c.SchemaRegistry)))
+		cfg.Listeners = append(cfg.Listeners, listeners.NewRegistry(listeners.RegistryConfig(*c.SchemaRegistry)))
 	}
 	return cfg
 }
@@ -90,8 +88,8 @@ func (c *Config) tcpAddresses() []string {
 	return addresses
 }
 
-func (c *Cluster) internal() member.Config {
-	return member.Config{
+func (c *Cluster) internal() role.MemberConfig {
+	return role.MemberConfig{
 		Name:          c.Name,
 		ControlPlanes: c.ControlPlanes,
 		Certs:         c.Certs,
@@ -108,8 +106,8 @@ func (c *Cluster) internal() member.Config {
 	}
 }
 
-func (m *Membership) internal() joined.Config {
-	return joined.Config{
+func (m *Membership) internal() role.JoinedConfig {
+	return role.JoinedConfig{
 		Broker:           m.Cluster.internal(),
 		Invitation:       m.Invitation,
 		Peers:            m.Peers,

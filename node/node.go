@@ -19,11 +19,9 @@ import (
 	"margay.dev/broker"
 	"margay.dev/broker/shard"
 	"margay.dev/node/internal/keypair"
-	"margay.dev/node/internal/member"
-	"margay.dev/node/internal/membership"
 	"margay.dev/node/internal/metrics"
+	"margay.dev/node/internal/role"
 	"margay.dev/node/internal/server"
-	"margay.dev/node/internal/standalone"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
@@ -152,16 +150,16 @@ var ErrCertificate = keypair.ErrUnusable
 // all of its goroutines.
 func Run(ctx context.Context, cfg Config) error {
 	if cfg.Membership != nil && cfg.Cluster == nil {
-		return membership.Run(ctx, cfg.internal(), cfg.Membership.internal())
+		return role.Run(ctx, cfg.internal(), cfg.Membership.internal())
 	}
 	n, err := server.New(cfg.internal())
 	if err != nil {
 		return err
 	}
 	if cfg.Cluster != nil {
-		return n.Run(ctx, member.New(n, cfg.Cluster.internal()))
+		return n.Run(ctx, role.NewMember(n, cfg.Cluster.internal()))
 	}
-	return n.Run(ctx, standalone.New(n, standalone.Config{}))
+	return n.Run(ctx, role.NewStandalone(n, role.StandaloneConfig{}))
 }
 
 // NewRegistry returns a registry with the runtime, process and build metrics of a Margay server.

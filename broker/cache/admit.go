@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"context"
 
-	"margay.dev/broker/internal/fanout"
+	"margay.dev/broker/internal/delivery/fanout"
 	"margay.dev/broker/shard"
 	"margay.dev/broker/stream"
 	"margay.dev/wire"

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/fanout"
-	"margay.dev/broker/internal/keyfilter"
-	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/delivery/fanout"
+	"margay.dev/broker/internal/indexes/keyfilter"
+	"margay.dev/broker/internal/reading/logread"
 	"margay.dev/storage"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"

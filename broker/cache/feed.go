@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/fanout"
-	"margay.dev/broker/internal/idletimer"
+	"margay.dev/broker/internal/clock/idletimer"
+	"margay.dev/broker/internal/delivery/fanout"
 	"margay.dev/broker/stream"
 	"margay.dev/wire"
 	"margay.dev/wire/code"

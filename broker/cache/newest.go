@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/newestindex"
+	"margay.dev/broker/internal/indexes/newestindex"
 	"margay.dev/broker/shard"
 	"margay.dev/storage/keyindex"
 	"margay.dev/wire"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/hot"
+	"margay.dev/broker/internal/reading/hot"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/storage/keyindex"

@@ -5,7 +5,7 @@ package group
 import (
 	"reflect"
 
-	"margay.dev/broker/internal/keyfilter"
+	"margay.dev/broker/internal/indexes/keyfilter"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )

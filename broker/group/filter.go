@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"margay.dev/broker/internal/keyfilter"
+	"margay.dev/broker/internal/indexes/keyfilter"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )

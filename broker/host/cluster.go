@@ -5,7 +5,7 @@ package host
 import (
 	"context"
 
-	"margay.dev/broker/internal/clusterstate"
+	"margay.dev/broker/internal/replication/clusterstate"
 	"margay.dev/internal/brokerapi"
 )
 

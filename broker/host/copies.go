@@ -3,7 +3,7 @@
 package host
 
 import (
-	"margay.dev/broker/internal/replicaloop"
+	"margay.dev/broker/internal/replication/replicaloop"
 	"margay.dev/storage"
 )
 

@@ -5,9 +5,9 @@ package host
 import (
 	"errors"
 
-	"margay.dev/broker/internal/diskspace"
-	"margay.dev/broker/internal/logstore"
-	"margay.dev/broker/internal/replicaloop"
+	"margay.dev/broker/internal/disk/diskspace"
+	"margay.dev/broker/internal/disk/logstore"
+	"margay.dev/broker/internal/replication/replicaloop"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"

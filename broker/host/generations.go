@@ -8,7 +8,7 @@ import (
 	"errors"
 	"time"
 
-	"margay.dev/broker/internal/leader"
+	"margay.dev/broker/internal/shards/leader"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"

@@ -3,8 +3,8 @@
 package host
 
 import (
-	"margay.dev/broker/internal/diskhealth"
-	"margay.dev/broker/internal/replicaloop"
+	"margay.dev/broker/internal/disk/diskhealth"
+	"margay.dev/broker/internal/replication/replicaloop"
 	"margay.dev/internal/brokerapi"
 )
 

@@ -3,8 +3,8 @@
 package host
 
 import (
-	"margay.dev/broker/internal/historypool"
-	"margay.dev/broker/internal/meter"
+	"margay.dev/broker/internal/accounting/meter"
+	"margay.dev/broker/internal/reading/historypool"
 )
 
 // This file connects the readers of history to the broker's [historypool.Pool].

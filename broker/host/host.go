@@ -23,19 +23,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"margay.dev/broker/internal/brokertime"
-	"margay.dev/broker/internal/clusterstate"
-	"margay.dev/broker/internal/diskhealth"
-	"margay.dev/broker/internal/diskspace"
-	"margay.dev/broker/internal/historypool"
-	"margay.dev/broker/internal/leader"
-	"margay.dev/broker/internal/logstore"
-	"margay.dev/broker/internal/replicaloop"
-	"margay.dev/broker/internal/rolelog"
-	"margay.dev/broker/internal/shardloop"
-	"margay.dev/broker/internal/tierrecover"
-	"margay.dev/broker/internal/tierwrite"
-	"margay.dev/broker/internal/timetable"
+	"margay.dev/broker/internal/clock/brokertime"
+	"margay.dev/broker/internal/clock/timetable"
+	"margay.dev/broker/internal/disk/diskhealth"
+	"margay.dev/broker/internal/disk/diskspace"
+	"margay.dev/broker/internal/disk/logstore"
+	"margay.dev/broker/internal/reading/historypool"
+	"margay.dev/broker/internal/replication/clusterstate"
+	"margay.dev/broker/internal/replication/replicaloop"
+	"margay.dev/broker/internal/shards/leader"
+	"margay.dev/broker/internal/shards/shardloop"
+	"margay.dev/broker/internal/tiering/tierrecover"
+	"margay.dev/broker/internal/tiering/tierwrite"
 	"margay.dev/broker/shard"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
@@ -136,7 +135,7 @@ type Host struct {
 	space    *diskspace.Space
 	time     *brokertime.Clock
 	history  *historypool.Pool // pool for replays and background reads; nil in a simulation
-	roles    rolelog.Log
+	roles    clusterstate.RoleLog
 	sessions Sessions
 	runner   shardloop.Runner
 

@@ -3,7 +3,7 @@
 package host
 
 import (
-	"margay.dev/broker/internal/lineage"
+	"margay.dev/broker/internal/replication/lineage"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 )

@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"margay.dev/broker/internal/replicaloop"
+	"margay.dev/broker/internal/replication/replicaloop"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"

@@ -5,7 +5,7 @@ package host
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"margay.dev/broker/internal/meter"
+	"margay.dev/broker/internal/accounting/meter"
 )
 
 // metrics are those of the host itself. The packages that run its shards register their own.

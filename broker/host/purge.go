@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"margay.dev/broker/internal/tierwrite"
+	"margay.dev/broker/internal/tiering/tierwrite"
 )
 
 // purgeAgain is the delay after a failed attempt to delete the objects of a deleted log.

@@ -8,8 +8,8 @@ import (
 	"maps"
 	"slices"
 
-	"margay.dev/broker/internal/brokertime"
-	"margay.dev/broker/internal/clusterstate"
+	"margay.dev/broker/internal/clock/brokertime"
+	"margay.dev/broker/internal/replication/clusterstate"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage/tier"

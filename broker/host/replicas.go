@@ -5,8 +5,8 @@ package host
 import (
 	"errors"
 
-	"margay.dev/broker/internal/logstore"
-	"margay.dev/broker/internal/replicaloop"
+	"margay.dev/broker/internal/disk/logstore"
+	"margay.dev/broker/internal/replication/replicaloop"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/broker/internal/leader"
+	"margay.dev/broker/internal/shards/leader"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"

@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 
-	"margay.dev/broker/internal/diskspace"
+	"margay.dev/broker/internal/disk/diskspace"
 	"margay.dev/router"
 )
 

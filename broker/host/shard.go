@@ -3,9 +3,9 @@
 package host
 
 import (
-	"margay.dev/broker/internal/leader"
-	"margay.dev/broker/internal/logsearch"
-	"margay.dev/broker/internal/shardlog"
+	"margay.dev/broker/internal/reading/logsearch"
+	"margay.dev/broker/internal/reading/shardlog"
+	"margay.dev/broker/internal/shards/leader"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )

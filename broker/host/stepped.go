@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/broker/internal/replicaloop"
-	"margay.dev/broker/internal/shardref"
+	"margay.dev/broker/internal/replication/replicaloop"
+	"margay.dev/broker/internal/shards/shardref"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 )

@@ -5,9 +5,9 @@ package host
 import (
 	"cmp"
 
-	"margay.dev/broker/internal/leader"
-	"margay.dev/broker/internal/meter"
-	"margay.dev/broker/internal/tierread"
+	"margay.dev/broker/internal/accounting/meter"
+	"margay.dev/broker/internal/shards/leader"
+	"margay.dev/broker/internal/tiering/tierread"
 	"margay.dev/storage/tier"
 )
 

@@ -5,8 +5,8 @@ package host
 import (
 	"context"
 
-	"margay.dev/broker/internal/leader"
-	"margay.dev/broker/internal/tierwrite"
+	"margay.dev/broker/internal/shards/leader"
+	"margay.dev/broker/internal/tiering/tierwrite"
 	"margay.dev/internal/brokerapi"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"margay.dev/broker/internal/tierrecover"
+	"margay.dev/broker/internal/tiering/tierrecover"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"

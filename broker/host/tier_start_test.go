@@ -12,7 +12,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
-	"margay.dev/broker/internal/tierread"
+	"margay.dev/broker/internal/tiering/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage/inspect"

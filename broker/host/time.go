@@ -6,8 +6,8 @@ import (
 	"context"
 	"time"
 
-	"margay.dev/broker/internal/brokertime"
-	"margay.dev/broker/internal/clusterstate"
+	"margay.dev/broker/internal/clock/brokertime"
+	"margay.dev/broker/internal/replication/clusterstate"
 	"margay.dev/wire/wait"
 )
 

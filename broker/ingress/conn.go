@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"margay.dev/broker/internal/memory"
+	"margay.dev/broker/internal/accounting/memory"
 	"margay.dev/internal/narrow"
 	"margay.dev/router"
 	"margay.dev/wire"

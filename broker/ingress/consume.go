@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/queue"
+	"margay.dev/broker/internal/delivery/queue"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"

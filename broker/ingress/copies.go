@@ -10,8 +10,8 @@ import (
 	"slices"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/leader"
-	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/reading/logread"
+	"margay.dev/broker/internal/shards/leader"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/wire"

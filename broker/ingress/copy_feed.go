@@ -7,8 +7,8 @@ import (
 	"errors"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/copyfeed"
-	"margay.dev/broker/internal/leader"
+	"margay.dev/broker/internal/replication/copyfeed"
+	"margay.dev/broker/internal/shards/leader"
 	"margay.dev/wire"
 	"margay.dev/wire/control"
 )

@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 
-	"margay.dev/broker/internal/queue"
+	"margay.dev/broker/internal/delivery/queue"
 	"margay.dev/internal/narrow"
 	"margay.dev/wire"
 	"margay.dev/wire/code"

@@ -10,8 +10,8 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/queue"
-	"margay.dev/broker/internal/tierread"
+	"margay.dev/broker/internal/delivery/queue"
+	"margay.dev/broker/internal/tiering/tierread"
 	"margay.dev/broker/shard"
 	"margay.dev/broker/stream"
 	"margay.dev/router"

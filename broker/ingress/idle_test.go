@@ -14,8 +14,8 @@ import (
 	"weak"
 
 	"margay.dev/broker/ingress"
+	"margay.dev/broker/internal/delivery/queue"
 	"margay.dev/broker/internal/hosttest"
-	"margay.dev/broker/internal/queue"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage/vfs/memfs"

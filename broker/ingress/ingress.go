@@ -25,8 +25,8 @@ import (
 
 	"margay.dev/broker/cache"
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/memory"
-	"margay.dev/broker/internal/quota"
+	"margay.dev/broker/internal/accounting/memory"
+	"margay.dev/broker/internal/accounting/quota"
 	"margay.dev/broker/stream"
 	"margay.dev/internal/audit"
 	"margay.dev/router"

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/copyfeed"
+	"margay.dev/broker/internal/replication/copyfeed"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/broker/cache"
-	"margay.dev/broker/internal/meter"
-	"margay.dev/broker/internal/queue"
+	"margay.dev/broker/internal/accounting/meter"
+	"margay.dev/broker/internal/delivery/queue"
 	"margay.dev/broker/stream"
 	"margay.dev/wire"
 	"margay.dev/wire/code"

@@ -5,8 +5,8 @@ package ingress
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"margay.dev/broker/internal/meter"
-	"margay.dev/broker/internal/queue"
+	"margay.dev/broker/internal/accounting/meter"
+	"margay.dev/broker/internal/delivery/queue"
 	"margay.dev/wire"
 )
 

@@ -5,7 +5,7 @@ package ingress
 import (
 	"weak"
 
-	"margay.dev/broker/internal/quota"
+	"margay.dev/broker/internal/accounting/quota"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/quota"
+	"margay.dev/broker/internal/accounting/quota"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"margay.dev/broker/internal/timetable"
+	"margay.dev/broker/internal/clock/timetable"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )

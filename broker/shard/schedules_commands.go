@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"margay.dev/broker/internal/timetable"
+	"margay.dev/broker/internal/clock/timetable"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )

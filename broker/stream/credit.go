@@ -6,7 +6,7 @@ import (
 	"math"
 	"sync/atomic"
 
-	"margay.dev/broker/internal/fanout"
+	"margay.dev/broker/internal/delivery/fanout"
 )
 
 // minCreditStep is the size in bytes below which the remaining credit does not shorten a read.

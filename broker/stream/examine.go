@@ -5,8 +5,8 @@ package stream
 import (
 	"sync"
 
-	"margay.dev/broker/internal/fanout"
-	"margay.dev/broker/internal/logread"
+	"margay.dev/broker/internal/delivery/fanout"
+	"margay.dev/broker/internal/reading/logread"
 	"margay.dev/wire/batch"
 )
 

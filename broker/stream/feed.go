@@ -4,7 +4,7 @@ package stream
 
 import (
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/fanout"
+	"margay.dev/broker/internal/delivery/fanout"
 	"margay.dev/wire"
 )
 

@@ -8,8 +8,8 @@ import (
 	"errors"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/logread"
-	"margay.dev/broker/internal/tierread"
+	"margay.dev/broker/internal/reading/logread"
+	"margay.dev/broker/internal/tiering/tierread"
 	"margay.dev/storage"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"

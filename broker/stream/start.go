@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/fanout"
+	"margay.dev/broker/internal/delivery/fanout"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/code"

@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/fanout"
-	"margay.dev/broker/internal/historypool"
-	"margay.dev/broker/internal/idletimer"
-	"margay.dev/broker/internal/tierread"
+	"margay.dev/broker/internal/clock/idletimer"
+	"margay.dev/broker/internal/delivery/fanout"
+	"margay.dev/broker/internal/reading/historypool"
+	"margay.dev/broker/internal/tiering/tierread"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )

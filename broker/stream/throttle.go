@@ -5,7 +5,7 @@ package stream
 import (
 	"time"
 
-	"margay.dev/broker/internal/quota"
+	"margay.dev/broker/internal/accounting/quota"
 )
 
 // throttle pauses deliveries while a quota is exhausted. Commits and progress reports continue.

@@ -29,9 +29,9 @@ var arrows = []arrow{
 	// level 1: never each other
 	{"client", []string{"wire", "router"}},
 	{"broker", []string{"internal", "wire", "router", "storage"}},
-	{"broker/shard", []string{"wire/batch", "wire/code", "router", "storage/keyindex", "broker/group", "broker/internal/timetable"}},
+	{"broker/shard", []string{"wire/batch", "wire/code", "router", "storage/keyindex", "broker/group", "broker/internal/clock/timetable"}},
 	{"broker/replica", []string{"wire/batch", "wire/control", "internal/brokerapi"}},
-	{"broker/group", []string{"wire/batch", "wire/code", "router", "broker/internal/keyfilter"}},
+	{"broker/group", []string{"wire/batch", "wire/code", "router", "broker/internal/indexes/keyfilter"}},
 	{"controlplane", []string{"internal", "wire", "router"}},
 	{"controlplane/api", []string{"internal", "wire", "router", "controlplane", "client"}}, // some routes need the brokers
 	{"controlplane/manifest", []string{"internal", "wire", "client"}},
@@ -115,7 +115,7 @@ const cliFolder = "cmd/internal/cli"
 
 // cliParts are the packages below cliFolder that its other packages may import. The rest are families of
 // commands, which only cliFolder itself imports.
-var cliParts = []string{"command", "connect", "encode", "family", "human", "publish", "records", "registries", "terminal", "warn"}
+var cliParts = []string{"command", "connect", "family", "human", "publish", "records", "registries", "terminal", "warn"}
 
 const ours = "margay.dev/"
 

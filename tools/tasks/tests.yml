@@ -24,7 +24,7 @@ tasks:
     summary: test the transports, the broker, the client and the Kafka listener under the race detector; needs gcc (`long` covers all packages, and the servers that tests start)
     vars:
       # These packages and their tests start no goroutine, so the detector would only slow them down.
-      SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper|timetable)|client/internal/(contexts|fold|order|settle)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
+      SEQUENTIAL: "/(router/hash|broker/internal/.*/(logread|timeindex|timekeeper|timetable)|client/internal/(contexts|fold|order|settle)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
       PACKAGES: >-
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/stream
         ./wire/session ./router/... ./client/... ./node/internal/filepool ./kafka/...

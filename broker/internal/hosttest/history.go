@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"margay.dev/broker/internal/historypool"
+	"margay.dev/broker/internal/reading/historypool"
 )
 
 // FillHistory occupies the host's history pool until free is called, or the test ends. It must run in a

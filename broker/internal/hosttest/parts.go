@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/broker/internal/hot"
-	"margay.dev/broker/internal/shardlog"
-	"margay.dev/broker/internal/shardloop"
+	"margay.dev/broker/internal/reading/hot"
+	"margay.dev/broker/internal/reading/shardlog"
+	"margay.dev/broker/internal/shards/shardloop"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs/memfs"

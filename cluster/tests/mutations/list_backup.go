@@ -18,20 +18,20 @@ func copyRules() []mutation {
 		{
 			name: "standby-continue-a-diverged-copy",
 			why:  "A standby would join two histories.",
-			file: "broker/internal/copyfeed/cursor.go",
+			file: "broker/internal/replication/copyfeed/cursor.go",
 			old:  "wire.BatchDigest(last) != c.from.Digest",
 			new:  "len(last) == 0",
 
-			caught: by("broker/internal/copyfeed", "TestFeedContinuesOnlyAPrefix"),
+			caught: by("broker/internal/replication/copyfeed", "TestFeedContinuesOnlyAPrefix"),
 		},
 		{
 			name: "standby-replace-a-forked-copy",
 			why:  "A standby would delete the only copy of records that a restore has lost.",
-			file: "broker/internal/copyfeed/cursor.go",
+			file: "broker/internal/replication/copyfeed/cursor.go",
 			old:  "if !c.source.Lineage(v)",
 			new:  "if false && !c.source.Lineage(v)",
 
-			caught: by("broker/internal/copyfeed", "TestFeedContinuesOnlyAPrefix"),
+			caught: by("broker/internal/replication/copyfeed", "TestFeedContinuesOnlyAPrefix"),
 		},
 		{
 			name: "standby-treat-an-old-target-as-current",

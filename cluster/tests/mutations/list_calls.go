@@ -13,7 +13,7 @@ func callRules() []mutation {
 		{
 			name: "call-claim-ages-while-its-reply-uploads",
 			why:  "Q1: a slow link fails no attempt.",
-			file: "broker/internal/queue/transit.go",
+			file: "broker/internal/delivery/queue/transit.go",
 			old:  "		l.uploadedAt = now\n",
 			new:  "		l.uploadedAt = time.Time{}\n",
 

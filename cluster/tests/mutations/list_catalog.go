@@ -16,17 +16,17 @@ func catalogRules() []mutation {
 		},
 		{
 			name: "retain-by-unconfirmed-limits", why: "S11: a partition from the control plane may hide a raised limit.",
-			file: "broker/internal/leader/retention.go", old: "r.catalog.LimitsSuspended()", new: "r.catalog.CatalogMayBeStale()",
+			file: "broker/internal/shards/leader/retention.go", old: "r.catalog.LimitsSuspended()", new: "r.catalog.CatalogMayBeStale()",
 			caught: by("broker/host", "TestBrokersCutOffTogetherDeleteOnlyIfSpaceRunsLow"),
 		},
 		{
 			name: "drop-oldest-by-a-stale-catalog", why: "S11: on_full may have been changed to refuse.",
-			file: "broker/internal/leader/space.go", old: "if s.catalog.CatalogMayBeStale() {", new: "if false {",
+			file: "broker/internal/shards/leader/space.go", old: "if s.catalog.CatalogMayBeStale() {", new: "if false {",
 			caught: by("broker/host", "TestLeaderWithAStaleCatalogDoesNotDropOldest"),
 		},
 		{
 			name: "delete-writes-that-followed-the-deletion", why: "S11: a broker that was cut off has acknowledged them.",
-			file: "broker/internal/leader/unvouched.go", old: "if s.cfg.Memory || s.catalog.Vouched() {", new: "if true {",
+			file: "broker/internal/shards/leader/unvouched.go", old: "if s.cfg.Memory || s.catalog.Vouched() {", new: "if true {",
 			caught: by("broker/host", "TestDeletionKeepsOnlyWritesWithoutContact"),
 		},
 		{
@@ -50,8 +50,8 @@ func catalogRules() []mutation {
 		},
 		{
 			name: "start-without-a-lineage", why: "F5: a directory restored from before this run could pass as its successor.",
-			file: "broker/internal/lineage/lineage.go", old: "case !vfs.IsFull(err):", new: "case false:",
-			caught: by("broker/internal/lineage", "TestRunDoesNotStartWithoutItsLineage"),
+			file: "broker/internal/replication/lineage/lineage.go", old: "case !vfs.IsFull(err):", new: "case false:",
+			caught: by("broker/internal/replication/lineage", "TestRunDoesNotStartWithoutItsLineage"),
 		},
 		{
 			name: "remove-a-log-before-saving-its-deletion", why: "After a crash, the broker could serve the log without its records.",

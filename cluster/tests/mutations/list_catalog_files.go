@@ -32,7 +32,7 @@ func currentCatalogRules() []mutation {
 
 // promiseAppendRules are the rules for appends to the promise files.
 func promiseAppendRules() []mutation {
-	const pkg = "broker/internal/promise"
+	const pkg = "broker/internal/replication/promise"
 	const store, appends = pkg + "/promise.go", pkg + "/append.go"
 	powerLoss := by(pkg, "TestEachFileKeepsEveryPromiseThroughPowerLossInAnAppend")
 	return []mutation{

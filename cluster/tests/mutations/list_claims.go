@@ -26,7 +26,7 @@ func claimRules() []mutation {
 		{
 			name: "claims-age-during-a-stall",
 			why:  "Q1: a stall of the broker would fail the jobs that are running.",
-			file: "broker/internal/leader/round.go",
+			file: "broker/internal/shards/leader/round.go",
 			old:  "	s.skipStall(r.Now)\n",
 			new:  "",
 

@@ -56,13 +56,13 @@ func cleanupRules() []mutation {
 		{
 			name: "origin-drop-in-followers",
 			why:  "After a failover, the retention would expire nothing.",
-			file: "broker/internal/replicaloop/member_log.go", old: "Origin: b.Origin(),", new: "",
+			file: "broker/internal/replication/replicaloop/member_log.go", old: "Origin: b.Origin(),", new: "",
 			caught: by("cluster/tests/kafka", "TestRetentionExpiresNoNativeKeyOfAFormerCache"),
 		},
 		{
 			name: "expire-records-of-a-topic-that-only-compacts",
 			why:  "A TTL for native records would delete Kafka's.",
-			file: "broker/internal/leader/settings.go", old: "Retention: l.KafkaRetention(),", new: "Retention: l.TTL,",
+			file: "broker/internal/shards/leader/settings.go", old: "Retention: l.KafkaRetention(),", new: "Retention: l.TTL,",
 			caught: by("broker/stream", "TestTTLOfATopicThatOnlyCompactsExpiresNothing"),
 		},
 		{

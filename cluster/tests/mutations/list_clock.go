@@ -4,7 +4,7 @@ package main
 
 // clockRules keep one wrong clock from expiring data.
 func clockRules() []mutation {
-	const keeper, held = "broker/internal/timekeeper/timekeeper.go", "broker/shard/held_time.go"
+	const keeper, held = "broker/internal/clock/timekeeper/timekeeper.go", "broker/shard/held_time.go"
 	return []mutation{
 		{
 			name: "follow-every-step-of-the-wall-clock",
@@ -54,7 +54,7 @@ func clockRules() []mutation {
 		},
 		{
 			name: "forget-a-hold-at-a-restart", why: "F12: nothing would correct what was stamped before the crash.",
-			file: "broker/internal/leader/time_unconfirmed.go", old: "From(s.Ref); noted {", new: "From(s.Ref); noted && false {",
+			file: "broker/internal/shards/leader/time_unconfirmed.go", old: "From(s.Ref); noted {", new: "From(s.Ref); noted && false {",
 			caught: by("broker/host", "TestRecordsStampedByAHeldTimeKeepTheirAgeLimit"),
 		},
 		{

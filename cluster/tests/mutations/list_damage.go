@@ -18,7 +18,7 @@ func damageRules() []mutation {
 		{
 			name: "known-damage-seals-nothing",
 			why:  "R9: the state in a damaged control batch would be lost, although the running shard has it.",
-			file: "broker/internal/leader/round.go",
+			file: "broker/internal/shards/leader/round.go",
 			old:  "s.sealDamaged(r.Now)",
 			new:  "_ = s.sealDamaged",
 
@@ -81,7 +81,7 @@ func damageRules() []mutation {
 		{
 			name: "share-the-gap-of-one-of-several-copies",
 			why:  "F1: a repaired member would vote without the batches that it confirmed.",
-			file: "broker/internal/repair/gaps.go",
+			file: "broker/internal/disk/repair/gaps.go",
 			old:  "case onlyCopy:",
 			new:  "case true:",
 
@@ -90,7 +90,7 @@ func damageRules() []mutation {
 		{
 			name: "follow-a-clock-that-no-other-confirms",
 			why:  "F12: a broker that starts alone would expire records by its own clock.",
-			file: "broker/internal/timekeeper/timekeeper.go",
+			file: "broker/internal/clock/timekeeper/timekeeper.go",
 			old:  "	if len(clocks) == 1 {\n",
 			new:  "	if false {\n",
 

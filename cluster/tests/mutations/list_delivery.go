@@ -9,11 +9,11 @@ func deliveryRules() []mutation {
 		{
 			name: "register-after-reading-history",
 			why:  "R1: records committed in between would be missed.",
-			file: "broker/internal/fanout/fanout.go",
+			file: "broker/internal/delivery/fanout/fanout.go",
 			old:  "	if h.ended != nil || at != h.pos.Sequence {\n",
 			new:  "	if h.ended != nil {\n",
 
-			caught: by("broker/internal/fanout", "TestJoinWithoutGapOrRepeat"),
+			caught: by("broker/internal/delivery/fanout", "TestJoinWithoutGapOrRepeat"),
 		},
 		{
 			name: "watch-registered-after-the-snapshot",
@@ -32,11 +32,11 @@ func deliveryRules() []mutation {
 		{
 			name: "ignore-an-added-filter",
 			why:  "An added filter applies from the position that the call returns.",
-			file: "broker/internal/fanout/reselect.go",
+			file: "broker/internal/delivery/fanout/reselect.go",
 			old:  "	keyfilter.Add(h.index, g, come)\n",
 			new:  "	_ = come\n",
 
-			caught: by("broker/internal/fanout", "TestReselect"),
+			caught: by("broker/internal/delivery/fanout", "TestReselect"),
 		},
 		{
 			name: "return-an-expired-key",
@@ -50,7 +50,7 @@ func deliveryRules() []mutation {
 		{
 			name: "fan-out-less-than-is-committed",
 			why:  "R1: every batch below the hub's position must have been offered to subscribers.",
-			file: "broker/internal/leader/deliver.go",
+			file: "broker/internal/shards/leader/deliver.go",
 			old:  "		} else if c.Batch.HasOffsets() {\n",
 			new:  "		} else if false {\n",
 
@@ -59,11 +59,11 @@ func deliveryRules() []mutation {
 		{
 			name: "drop-records-without-a-gap",
 			why:  "R2: every loss is reported.",
-			file: "broker/internal/fanout/queue.go",
+			file: "broker/internal/delivery/fanout/queue.go",
 			old:  "			q.dropped = note(q.dropped, shard, it.offsets())\n",
 			new:  "",
 
-			caught: by("broker/internal/fanout", "TestFilteredLoss"),
+			caught: by("broker/internal/delivery/fanout", "TestFilteredLoss"),
 		},
 		{
 			name: "advance-the-position-past-an-unreported-loss",
@@ -104,7 +104,7 @@ func deliveryRules() []mutation {
 		{
 			name: "send-a-settlement-to-the-subscribers",
 			why:  "A batch's settlement names consumers' claims, and no client may see it.",
-			file: "broker/internal/fanout/match.go",
+			file: "broker/internal/delivery/fanout/match.go",
 			old:  "	return keep, len(keep) == b.Count() && !b.HasSettlement()\n",
 			new:  "	return keep, len(keep) == b.Count()\n",
 
@@ -113,16 +113,16 @@ func deliveryRules() []mutation {
 		{
 			name: "send-a-settlement-to-live-subscribers",
 			why:  "A live subscriber must not see a batch's settlement either.",
-			file: "broker/internal/fanout/match.go",
+			file: "broker/internal/delivery/fanout/match.go",
 			old:  "	case n == e.Batch.Count() && !e.Batch.HasSettlement():\n",
 			new:  "	case n == e.Batch.Count():\n",
 
-			caught: by("broker/internal/fanout", "TestSettlementsAreNotDelivered"),
+			caught: by("broker/internal/delivery/fanout", "TestSettlementsAreNotDelivered"),
 		},
 		{
 			name: "reopen-without-truncating-after-a-failed-flush",
 			why:  "S7: unflushed batches would be read back from the page cache, although their publishes failed with an unknown outcome.",
-			file: "broker/internal/replicaloop/lone.go",
+			file: "broker/internal/replication/replicaloop/lone.go",
 			old:  "l.log.truncateTo = new(l.log.state().Flushed)",
 			new:  "_ = l.log.truncateTo",
 
@@ -131,7 +131,7 @@ func deliveryRules() []mutation {
 		{
 			name: "acknowledge-after-a-failed-flush",
 			why:  "S2: a failed flush acknowledges nothing.",
-			file: "broker/internal/replicaloop/lone.go",
+			file: "broker/internal/replication/replicaloop/lone.go",
 			old:  "\tl.shard.FlushFailed(l.shard.Now(), err)\n",
 			new:  "\tl.shard.Commit(l.shard.Now(), l.log.state().Length, shard.Quorum{})\n\tl.shard.FlushFailed(l.shard.Now(), err)\n",
 
@@ -139,7 +139,7 @@ func deliveryRules() []mutation {
 		},
 		{
 			name: "run-a-round-after-a-failed-flush", why: "Requests that were never written would get an unknown outcome.",
-			file: "broker/internal/replicaloop/lone.go", old: "return l.failed != nil && !l.readOnly", new: "return false",
+			file: "broker/internal/replication/replicaloop/lone.go", old: "return l.failed != nil && !l.readOnly", new: "return false",
 			caught: by("broker/host", "TestPublishQueuedDuringAFailedFlushIsRefused"),
 		},
 		{

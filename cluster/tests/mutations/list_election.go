@@ -32,7 +32,7 @@ func electionRules() []mutation {
 		{
 			name:   "elect-resign-before-weak-acks-cross-a-slow-link",
 			why:    "A healthy leader would abandon records that it has acknowledged.",
-			file:   "broker/internal/replicaloop/member_handover.go",
+			file:   "broker/internal/replication/replicaloop/member_handover.go",
 			old:    "case m.settings.MinAck != control.AckQuorum || mark < m.shard.View().Mark:",
 			new:    "case false && m.settings.MinAck != control.AckQuorum:",
 			caught: by("cluster/tests/bubble", "TestBrokerWithSlowLinksHandsOver"),

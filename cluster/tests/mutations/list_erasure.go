@@ -9,12 +9,12 @@ func erasureRules() []mutation {
 	return []mutation{
 		{
 			name: "erase-without-keeping-its-space", why: "Writers would take the space, and the step's copies would free nothing.",
-			file: "broker/internal/compaction/budget.go", old: "r.promised = need.Disk + need.Disk/marginShare", new: "r.promised = 0",
+			file: "broker/internal/shards/compaction/budget.go", old: "r.promised = need.Disk + need.Disk/marginShare", new: "r.promised = 0",
 			caught: by("cluster/tests/bubble", "TestWritersCannotTakeTheSpaceOfARunningErasure"),
 		},
 		{
 			name: "erase-into-a-followers-reserve", why: "A follower with less space than its leader would fill, and stay full.",
-			file: "broker/internal/replicaloop/member_lead.go", old: "m.shard.ReportFollowerSpare(followers.LeastSpare)", new: "",
+			file: "broker/internal/replication/replicaloop/member_lead.go", old: "m.shard.ReportFollowerSpare(followers.LeastSpare)", new: "",
 			caught: by("cluster/tests/bubble", "TestErasureWaitsForAFollowerThatIsShortOfSpace"),
 		},
 		{

@@ -64,7 +64,7 @@ func groupRules() []mutation {
 			old:  "case log.relocated == nil || log.relocated.Ready():",
 			new:  "case true:",
 
-			caught: by("broker/internal/queue", "TestListingWaitsForTheIndexOfRelocatedMessages"),
+			caught: by("broker/internal/delivery/queue", "TestListingWaitsForTheIndexOfRelocatedMessages"),
 		},
 		{
 			name: "restart-the-running-time-at-each-extension",
@@ -78,20 +78,20 @@ func groupRules() []mutation {
 		{
 			name: "list-a-state-without-the-delay-index",
 			why:  "A page of delayed jobs would read every ready job before them.",
-			file: "broker/internal/queue/browse.go",
+			file: "broker/internal/delivery/queue/browse.go",
 			old:  "if b.f.States == wire.MessageReady || b.f.States == wire.MessageDelayed {",
 			new:  "if false {",
 
-			caught: by("broker/internal/queue", "TestPageOfAStateReadsLittleBesideAMillionMessages"),
+			caught: by("broker/internal/delivery/queue", "TestPageOfAStateReadsLittleBesideAMillionMessages"),
 		},
 		{
 			name: "list-without-following-a-relocation",
 			why:  "A listing would omit a message that compaction relocates while it is read.",
-			file: "broker/internal/queue/browse.go",
+			file: "broker/internal/delivery/queue/browse.go",
 			old:  "if f.list[i] == tried {",
 			new:  "if true {",
 
-			caught: by("broker/internal/queue", "TestListingFollowsMessagesThatAreRelocatedMeanwhile"),
+			caught: by("broker/internal/delivery/queue", "TestListingFollowsMessagesThatAreRelocatedMeanwhile"),
 		},
 		{
 			name: "deliver-despite-a-rollback",

@@ -8,29 +8,29 @@ func historyRules() []mutation {
 		{
 			name: "history-without-rests",
 			why:  "Replays would keep the broker from reading requests.",
-			file: "broker/internal/historypool/pool.go",
+			file: "broker/internal/reading/historypool/pool.go",
 			old:  "	s.used += used\n",
 			new:  "",
 
-			caught: by("broker/internal/historypool", "TestPermitRestsUntilTheNetworkIsPolled"),
+			caught: by("broker/internal/reading/historypool", "TestPermitRestsUntilTheNetworkIsPolled"),
 		},
 		{
 			name: "history-rests-without-a-poll",
 			why:  "Requests would stay unread for 10 ms at a time.",
-			file: "broker/internal/historypool/poller.go",
+			file: "broker/internal/reading/historypool/poller.go",
 			old:  "return !written",
 			new:  "return true",
 
-			caught: by("broker/internal/historypool", "TestYieldLetsWaitingInputBeRead"),
+			caught: by("broker/internal/reading/historypool", "TestYieldLetsWaitingInputBeRead"),
 		},
 		{
 			name: "history-of-one-tenant-first",
 			why:  "One tenant's replays would stop those of all others.",
-			file: "broker/internal/historypool/waitlist.go",
+			file: "broker/internal/reading/historypool/waitlist.go",
 			old:  "	w.order = append(w.order[1:], t)\n",
 			new:  "",
 
-			caught: by("broker/internal/historypool", "TestTenantsAndTheirClassesAlternate"),
+			caught: by("broker/internal/reading/historypool", "TestTenantsAndTheirClassesAlternate"),
 		},
 		{
 			name: "history-permit-kept-during-a-write",

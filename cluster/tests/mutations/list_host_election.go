@@ -5,7 +5,7 @@ package main
 // hostElectionRules are the broker's rules for shards whose replicas elect the leader.
 func hostElectionRules() []mutation {
 	const host = "broker/host"
-	const assignments, rollback = "broker/internal/clusterstate/assignments.go", "broker/internal/lineage/witness.go"
+	const assignments, rollback = "broker/internal/replication/clusterstate/assignments.go", "broker/internal/replication/lineage/witness.go"
 	return []mutation{
 		{
 			name: "host-deletes-by-a-restored-catalog", why: "F8: the copy may have been rebuilt in the same generation.",
@@ -25,7 +25,7 @@ func hostElectionRules() []mutation {
 		},
 		{
 			name: "host-reuses-the-generation-of-its-log", why: "A generation has one opening.",
-			file: "broker/internal/clusterstate/records.go", old: "if inLog < generation ||", new: "if true ||",
+			file: "broker/internal/replication/clusterstate/records.go", old: "if inLog < generation ||", new: "if true ||",
 			caught: by(host, "TestOnlyCopyElectsItself"),
 		},
 		{
@@ -40,12 +40,12 @@ func hostElectionRules() []mutation {
 		},
 		{
 			name: "host-never-resigns-a-hung-shard", why: "The broker still sends pings, so no election would begin.",
-			file: "broker/internal/clusterstate/stalls.go", old: "\t\tc.depose(stall)\n", new: "\t\t_ = stall\n",
+			file: "broker/internal/replication/clusterstate/stalls.go", old: "\t\tc.depose(stall)\n", new: "\t\t_ = stall\n",
 			caught: by(host, "TestLeaderWithAHungDiskIsReplaced"),
 		},
 		{
 			name: "host-tests-no-idle-disk", why: "F14: a freeze of all disks would look like a fault of the leader.",
-			file: "broker/internal/clusterstate/peer.go", old: "if ping.TestDisk {", new: "if false {",
+			file: "broker/internal/replication/clusterstate/peer.go", old: "if ping.TestDisk {", new: "if false {",
 			caught: by("cluster/tests/bubble", "TestBusyDisksCauseNoElection"),
 		},
 	}

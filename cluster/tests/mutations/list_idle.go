@@ -84,11 +84,11 @@ func idleRules() []mutation {
 		{
 			name: "quiet-consumer-holds-messages",
 			why:  "A consumer's estimate of the shard's time would lag, and it would start expired messages.",
-			file: "broker/internal/queue/progress.go",
+			file: "broker/internal/delivery/queue/progress.go",
 			old:  "held == 0 &&",
 			new:  "held >= 0 &&",
 
-			caught: by("broker/internal/queue", "TestQuietConsumerGetsFrequentProgressOnlyWhileItHoldsMessages"),
+			caught: by("broker/internal/delivery/queue", "TestQuietConsumerGetsFrequentProgressOnlyWhileItHoldsMessages"),
 		},
 		{
 			name: "initial-ttl-restarts",

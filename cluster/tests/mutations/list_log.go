@@ -31,11 +31,11 @@ func logRules() []mutation {
 		{
 			name: "read-from-the-log-beyond-the-mark",
 			why:  "S4: reads of history must stop at the high-water mark.",
-			file: "broker/internal/leader/reads.go",
+			file: "broker/internal/shards/leader/reads.go",
 			old:  "	batches, err := s.log.Read(buf, seq, s.hub.Sequence(), limit)\n",
 			new:  "	batches, err := s.log.Read(buf, seq, s.log.Load().State().Length, limit)\n",
 			also: []edit{{ // or the reader would wait for the hub to reach its position
-				"broker/internal/fanout/fanout.go",
+				"broker/internal/delivery/fanout/fanout.go",
 				"at != h.pos.Sequence {\n",
 				"at < h.pos.Sequence {\n",
 			}},

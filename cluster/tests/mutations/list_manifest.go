@@ -7,7 +7,7 @@ func manifestRules() []mutation {
 	const (
 		core   = "broker/shard"
 		host   = "broker/host"
-		write  = "broker/internal/tierwrite"
+		write  = "broker/internal/tiering/tierwrite"
 		bubble = "cluster/tests/bubble"
 		quiet  = core + "/tier_quiet.go"
 		loss   = core + "/tier_loss.go"

@@ -8,7 +8,7 @@ func peerStallRules() []mutation {
 		{
 			name: "ask-for-no-last-receipt",
 			why:  "A lost batch that no piece follows would stall its link in silence.",
-			file: "broker/internal/peer/stall.go",
+			file: "broker/internal/replication/peer/stall.go",
 			old:  "		if w.inFlight() > 0 && now-w.deliveredAt >= askAfter {",
 			new:  "		if false {",
 
@@ -17,7 +17,7 @@ func peerStallRules() []mutation {
 		{
 			name: "take-a-thin-link-for-a-stall",
 			why:  "A link that still delivers bytes would lose its session and its transport.",
-			file: "broker/internal/peer/stall.go",
+			file: "broker/internal/replication/peer/stall.go",
 			old:  "	case reads != j.reads:",
 			new:  "	case false:",
 
@@ -26,7 +26,7 @@ func peerStallRules() []mutation {
 		{
 			name: "take-a-slow-disk-for-a-stall",
 			why:  "A follower that waits for its disk would lose its session and its transport.",
-			file: "broker/internal/peer/stall.go",
+			file: "broker/internal/replication/peer/stall.go",
 			old:  "	case held:",
 			new:  "	case false:",
 
@@ -35,11 +35,11 @@ func peerStallRules() []mutation {
 		{
 			name: "take-a-replaced-session-for-a-stall",
 			why:  "A peer's restart would move a healthy link to QUIC.",
-			file: "broker/internal/peer/stall.go",
+			file: "broker/internal/replication/peer/stall.go",
 			old:  "	case age < minTimeoutAge:",
 			new:  "	case false:",
 
-			caught: by("broker/internal/peer", "TestReplacedSessionsAreNoStall"),
+			caught: by("broker/internal/replication/peer", "TestReplacedSessionsAreNoStall"),
 		},
 		{
 			name: "keep-forwarding-over-a-stalled-path",

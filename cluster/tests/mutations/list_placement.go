@@ -28,7 +28,7 @@ func placementRules() []mutation {
 		{
 			name: "placement-take-a-relocated-expiry-for-a-deletion",
 			why:  "The expiry of an old value would hide the newer one in another shard.",
-			file: "broker/internal/newestindex/newestindex.go",
+			file: "broker/internal/indexes/newestindex/newestindex.go",
 			old:  "if metas.MayBeExpiry(&m) {",
 			new:  "if false {",
 
@@ -55,7 +55,7 @@ func placementRules() []mutation {
 		{
 			name: "placement-guess-the-origin-of-a-misplaced-key",
 			why:  "Native records with a shard key would cost a log its conditions.",
-			file: "broker/internal/leader/placement.go",
+			file: "broker/internal/shards/leader/placement.go",
 			old:  "return found.Kafka > 0, err",
 			new:  "return found.Kafka+found.Unknown > 0, err",
 

@@ -40,22 +40,22 @@ func queueModelRules() []mutation {
 		{
 			name: "presumed-start-leaves-one-attempt", why: "Q2: a job that fails once would become a dead letter after one start.",
 			file: "broker/group/unsettled.go", old: "return !s.lastAttempt(failed + 1)", new: "return true",
-			caught: by("broker/internal/queue", "TestPresumedStartLeavesTwoAttempts"),
+			caught: by("broker/internal/delivery/queue", "TestPresumedStartLeavesTwoAttempts"),
 		},
 		{
 			name: "presumed-start-follows-a-nack", why: "Q2: two crashes of neighbours would each take an attempt of a job that waits.",
 			file: "broker/group/unsettled.go", old: "if failed > 1 {", new: "if false {",
-			caught: by("broker/internal/queue", "TestPresumedStartsCostAtMostOneAttempt"),
+			caught: by("broker/internal/delivery/queue", "TestPresumedStartsCostAtMostOneAttempt"),
 		},
 		{
 			name: "start-window-counts-for-each-shard", why: "A crash would cost the attempts of a window of jobs in every shard.",
-			file: "broker/internal/queue/member.go", old: " - m.credit.elsewhere }", new: " }",
-			caught: by("broker/internal/queue", "TestShardsShareTheStartWindow"),
+			file: "broker/internal/delivery/queue/member.go", old: " - m.credit.elsewhere }", new: " }",
+			caught: by("broker/internal/delivery/queue", "TestShardsShareTheStartWindow"),
 		},
 		{
 			name: "stopping-broker-redelivers", why: "A job would run in two workers at once.",
-			file: "broker/internal/queue/serve.go", old: "case l.brokerStops():", new: "case false:",
-			caught: by("broker/internal/queue", "TestStoppingBrokerDeliversNothing"),
+			file: "broker/internal/delivery/queue/serve.go", old: "case l.brokerStops():", new: "case false:",
+			caught: by("broker/internal/delivery/queue", "TestStoppingBrokerDeliversNothing"),
 		},
 		{
 			name: "simulated-cancellation-keeps-the-claim", why: "A worker would start a prefetched job that was cancelled.",

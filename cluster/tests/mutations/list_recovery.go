@@ -25,43 +25,43 @@ func storeRecoveryRules() []mutation {
 		{
 			name: "recover-without-a-choice",
 			why:  "A recovery would replace acknowledged records by itself.",
-			file: "broker/internal/tierrecover/plan.go",
+			file: "broker/internal/tiering/tierrecover/plan.go",
 			old:  "case len(among) == 1:",
 			new:  "case len(among) == 1, len(wanted) == 0:",
 
-			caught: by("broker/internal/tierrecover", "TestOnlyTheOperatorChoosesBetweenRecords"),
+			caught: by("broker/internal/tiering/tierrecover", "TestOnlyTheOperatorChoosesBetweenRecords"),
 		},
 		{
 			name: "recover-with-another-historys-start",
 			why:  "The retention of new records would delete the recovered ones.",
-			file: "broker/internal/tierrecover/plan.go",
+			file: "broker/internal/tiering/tierrecover/plan.go",
 			old:  "case start.Offset > fork.Offset:",
 			new:  "case false:",
 
-			caught: by("broker/internal/tierrecover", "TestOnlyATrimOfTheSameRecordsApplies"),
+			caught: by("broker/internal/tiering/tierrecover", "TestOnlyATrimOfTheSameRecordsApplies"),
 		},
 		{
 			name: "recover-another-historys-object",
 			why:  "A missing object would be replaced by other records.",
-			file: "broker/internal/tierrecover/history.go",
+			file: "broker/internal/tiering/tierrecover/history.go",
 			old:  "if !h.Holds(o.last, o.end()) {",
 			new:  "if false {",
 
-			caught: by("broker/internal/tierrecover", "TestRowsComeFromOneHistory"),
+			caught: by("broker/internal/tiering/tierrecover", "TestRowsComeFromOneHistory"),
 		},
 		{
 			name: "recover-at-any-later-generation",
 			why:  "A forced promotion would install the seed of an abandoned attempt.",
-			file: "broker/internal/tierrecover/service.go",
+			file: "broker/internal/tiering/tierrecover/service.go",
 			old:  "seed.generation == generation",
 			new:  "seed.generation <= generation",
 
-			caught: by("broker/internal/tierrecover", "TestASeedIsDueOnlyAtItsGeneration"),
+			caught: by("broker/internal/tiering/tierrecover", "TestASeedIsDueOnlyAtItsGeneration"),
 		},
 		{
 			name: "recover-over-new-records",
 			why:  "Records that arrive during a recovery would leave the log without consent.",
-			file: "broker/internal/tierrecover/seed.go",
+			file: "broker/internal/tiering/tierrecover/seed.go",
 			old:  "if s.onlyUpTo == nil {",
 			new:  "if true {",
 
@@ -79,7 +79,7 @@ func storeRecoveryRules() []mutation {
 		{
 			name: "recover-past-a-failed-read",
 			why:  "One failed request would end the log an object early.",
-			file: "broker/internal/tierrecover/history.go",
+			file: "broker/internal/tiering/tierrecover/history.go",
 			old:  "if isGone(err) {",
 			new:  "if err != nil {",
 
@@ -88,7 +88,7 @@ func storeRecoveryRules() []mutation {
 		{
 			name: "recover-without-accepting-the-loss",
 			why:  "A broker that is only restarting would lose its newest records.",
-			file: "broker/internal/tierrecover/prepare.go",
+			file: "broker/internal/tiering/tierrecover/prepare.go",
 			old:  "case len(p.plan.Losses) > 0 && !p.order.Request.AcceptLoss:",
 			new:  "case false:",
 
@@ -97,7 +97,7 @@ func storeRecoveryRules() []mutation {
 		{
 			name: "recover-from-another-owners-store",
 			why:  "The owner would go on deleting the recovered objects.",
-			file: "broker/internal/tierrecover/prepare.go",
+			file: "broker/internal/tiering/tierrecover/prepare.go",
 			old:  "if !order.Request.DryRun {",
 			new:  "if false {",
 

@@ -53,7 +53,7 @@ func replayRules() []mutation {
 		{
 			name: "replay-without-retained-tombstones",
 			why:  "A slow Kafka consumer would keep deleted keys.",
-			file: "broker/internal/compaction/compaction.go",
+			file: "broker/internal/shards/compaction/compaction.go",
 			old:  "eligible && c.oldest.RetainsTombstoneOf(origin, offset, appended) {",
 			new:  "eligible && false {",
 
@@ -71,7 +71,7 @@ func replayRules() []mutation {
 		{
 			name: "replay-from-a-snapshot-without-tombstones",
 			why:  "After a restart, a replay would skip retained tombstones without a gap.",
-			file: "broker/internal/shardkeys/snapshots.go",
+			file: "broker/internal/indexes/shardkeys/snapshots.go",
 			old:  "return x.TombstoneBytes() == 0",
 			new:  "return x != nil",
 

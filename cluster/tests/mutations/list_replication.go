@@ -8,7 +8,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-start-from-the-files",
 			why:    "S11: a removed file would move the start of every copy.",
-			file:   "broker/internal/leader/open.go",
+			file:   "broker/internal/shards/leader/open.go",
 			old:    "ok && !s.cfg.Forced",
 			new:    "ok && false",
 			caught: by("cluster/tests/bubble", "TestReplicaWithoutOldestSegmentDoesNotLead"),
@@ -216,7 +216,7 @@ func replicationRules() []mutation {
 		{
 			name:   "wipe-forget-the-reset-key",
 			why:    "F2: clients would wait out the idle timeout on a dead connection.",
-			file:   "node/internal/member/member.go",
+			file:   "node/internal/role/member.go",
 			old:    "{ return m.reset }",
 			new:    "{ return [32]byte([]byte(randomid.Hex(16))) }",
 			caught: by("cluster", "TestClientReconnectsToAWipedBroker"),
@@ -241,7 +241,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-lead-without-an-opening",
 			why:    "S2: followers adopt a generation through its opening batch.",
-			file:   "broker/internal/leader/open.go",
+			file:   "broker/internal/shards/leader/open.go",
 			old:    "s.core.Open(s.Now(), &s.eff)\n\tdefer s.eff.Reset()\n\treturn write(s.eff.Append)",
 			new:    "return nil",
 			caught: by("broker/host", "TestNewLeaderServesOnlyAfterItsOpeningCommits"),
@@ -249,7 +249,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-serve-without-a-lease",
 			why:    "S6: another broker may lead.",
-			file:   "broker/internal/clusterstate/lease.go",
+			file:   "broker/internal/replication/clusterstate/lease.go",
 			old:    "case now >= end:",
 			new:    "case false:",
 			caught: by("broker/host", "TestFailoverReplacesTheUncommittedTail"),
@@ -257,7 +257,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-respond-without-a-second-lease-check",
 			why:    "S6: the lease can end during a write.",
-			file:   "broker/internal/replicaloop/lead.go",
+			file:   "broker/internal/replication/replicaloop/lead.go",
 			old:    "if err := s.CheckLease(); err != nil {\n\t\tl.suspended",
 			new:    "if err := s.CheckLease(); false {\n\t\tl.suspended",
 			caught: by("broker/host", "TestLeaseIsCheckedAgainBeforeResponding"),
@@ -265,16 +265,16 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-ship-before-the-write",
 			why:    "S3: a failed write reuses its sequences.",
-			file:   "broker/internal/replicaloop/lead.go",
+			file:   "broker/internal/replication/replicaloop/lead.go",
 			old:    "\t\tresult.err = r.write(now)\n",
 			new:    "\t\tr.set.afterAppend(now, appended{batches: batches})\n\t\tresult.err = r.write(now)\n",
-			also:   []edit{{"broker/internal/replicaloop/member_log.go", "\ts := l.stored.State()\n", "\ts := l.stored.State()\n\tfor _, b := range l.recent {\n\t\ts.Length = b.Sequence() + 1\n\t}\n"}},
+			also:   []edit{{"broker/internal/replication/replicaloop/member_log.go", "\ts := l.stored.State()\n", "\ts := l.stored.State()\n\tfor _, b := range l.recent {\n\t\ts.Length = b.Sequence() + 1\n\t}\n"}},
 			caught: by("broker/host", "TestFailedWriteIsNotShipped"),
 		},
 		{
 			name:   "replica-keep-the-leaders-flushed-length",
 			why:    "A follower would flush once for each of the leader's rounds and never catch up.",
-			file:   "broker/internal/replicaloop/member_log.go",
+			file:   "broker/internal/replication/replicaloop/member_log.go",
 			old:    "Flushed: state.Flushed,",
 			new:    "Flushed: b.Flushed(),",
 			caught: by("broker/host", "TestCatchUpSharesFlushes"),
@@ -282,7 +282,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-accept-a-wiped-peer",
 			why:    "S2: it has forgotten its log and its promises.",
-			file:   "broker/internal/peersession/table.go",
+			file:   "broker/internal/replication/peersession/table.go",
 			old:    "!incarnation.Continues(p.incarnation)",
 			new:    "false",
 			caught: by("broker/host", "TestPeerWithAnotherDiskIsRefused"),
@@ -315,7 +315,7 @@ func replicationRules() []mutation {
 		{
 			name:   "move-hand-over-before-the-successor-has-everything",
 			why:    "Records with weak acks would be lost.",
-			file:   "broker/internal/replicaloop/member_handover.go",
+			file:   "broker/internal/replication/replicaloop/member_handover.go",
 			old:    "min(confirmed, m.core.Mark()) == m.coreLog.State().End.Length",
 			new:    "confirmed > 0",
 			caught: by("broker/host", "TestHandoverWaitsForTheSuccessor"),

@@ -7,7 +7,7 @@ func secondCopyRules() []mutation {
 	const (
 		core  = "broker/shard"
 		host  = "broker/host"
-		write = "broker/internal/tierwrite"
+		write = "broker/internal/tiering/tierwrite"
 	)
 	return []mutation{
 		{

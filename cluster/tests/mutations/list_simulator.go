@@ -27,13 +27,13 @@ func simulatorRules() []mutation {
 		},
 		{
 			name: "simulated-wrong-clock-is-followed", why: "S11, C2, Q3: one clock would expire and deliver records early.",
-			file: "broker/internal/timekeeper/timekeeper.go",
+			file: "broker/internal/clock/timekeeper/timekeeper.go",
 			old:  "wall < t-slack || wall > t+slack {", new: "wall < t-slack && wall > t+slack {",
 			caught: by(sim, "TestWrongClockExpiresNothing"),
 		},
 		{
 			name: "simulated-deletion-is-not-watched", why: "F14: a leader that hangs while it deletes a segment would never be replaced.",
-			file: "broker/internal/logstore/drop_segments.go", old: "\tsegments := l.Segments()\n",
+			file: "broker/internal/disk/logstore/drop_segments.go", old: "\tsegments := l.Segments()\n",
 			new:    "\tsegments := l.Segments()\n\twatch.EndTurn(false)\n\tdefer watch.Progress()\n",
 			caught: by(sim, "TestShardCommitsWhileADeletionHangs"),
 		},

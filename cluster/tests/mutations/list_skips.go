@@ -16,8 +16,8 @@ func skipRules() []mutation {
 		},
 		{
 			name: "archived-skip-is-not-found", why: "A reader that starts inside an archived skip would fail, or be told of a loss.",
-			file: "broker/internal/tierread/archive.go", old: "b.TakesOffsets() &&", new: "b.HasOffsets() &&",
-			caught: by("broker/internal/tierread", "TestReadsAndSearchesAgreeWithTheBatches"),
+			file: "broker/internal/tiering/tierread/archive.go", old: "b.TakesOffsets() &&", new: "b.HasOffsets() &&",
+			caught: by("broker/internal/tiering/tierread", "TestReadsAndSearchesAgreeWithTheBatches"),
 		},
 		{
 			name: "history-takes-a-skip-for-a-loss", why: "R2: a subscriber would get a gap for offsets that never had a record.",
@@ -216,7 +216,7 @@ func skipRules() []mutation {
 		{
 			name: "uploaded-skip-goes-without-its-original",
 			why:  "T4: a prune would remove the only copy of the records before the skip.",
-			file: "broker/internal/tierwrite/recordless.go",
+			file: "broker/internal/tiering/tierwrite/recordless.go",
 			old:  "originals[row] = true",
 			new:  "_ = row",
 

@@ -7,7 +7,7 @@ func standbyDeletionRules() []mutation {
 		{
 			name: "offer-only-the-gaps-of-this-copy",
 			why:  "A standby that was down during a cluster's repair would delete the keys that it has lost.",
-			file: "broker/internal/copyfeed/feed.go",
+			file: "broker/internal/replication/copyfeed/feed.go",
 			old:  "if v.Repairs != listed &&",
 			new:  "if false &&",
 
@@ -16,7 +16,7 @@ func standbyDeletionRules() []mutation {
 		{
 			name: "trust-the-keys-of-a-repaired-log",
 			why:  "A cache would list keys that it cannot read, and a standby could not bring them back.",
-			file: "broker/internal/shardkeys/snapshots.go",
+			file: "broker/internal/indexes/shardkeys/snapshots.go",
 			old:  "case k.repairedWithin(b.From, meta.Sequence):",
 			new:  "case false:",
 

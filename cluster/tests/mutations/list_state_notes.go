@@ -90,7 +90,7 @@ func stateNoteRules() []mutation {
 		{
 			name: "state-note-hides-damage",
 			why:  "R6: a restart would forget damage that a read has found in the newest segment.",
-			file: "broker/internal/replicaloop/log.go",
+			file: "broker/internal/replication/replicaloop/log.go",
 			old:  "disk.DiscardNote()",
 			new:  "_ = disk",
 
@@ -108,7 +108,7 @@ func stateNoteRules() []mutation {
 		{
 			name: "simulated-state-note-unused",
 			why:  "A failover would read the whole newest segment.",
-			file: "broker/internal/replicaloop/lead.go",
+			file: "broker/internal/replication/replicaloop/lead.go",
 			old:  "Basis: r.noteBasis(settings), ",
 			new:  "",
 

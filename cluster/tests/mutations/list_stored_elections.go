@@ -8,11 +8,11 @@ func storedElectionRules() []mutation {
 		{
 			name: "stored-promises-are-dropped",
 			why:  "F2: a broker would vote twice in one generation.",
-			file: "broker/internal/promise/stored_v1.go",
+			file: "broker/internal/replication/promise/stored_v1.go",
 			old:  "Promised: le.Uint64(rest[20:])",
 			new:  "Promised: 0",
 
-			caught: by("broker/internal/promise", "TestPromisesOfAnMGP1FileOutlastItsReplacement"),
+			caught: by("broker/internal/replication/promise", "TestPromisesOfAnMGP1FileOutlastItsReplacement"),
 		},
 		{
 			name: "stored-set-keeps-its-learner",
@@ -89,11 +89,11 @@ func storedElectionRules() []mutation {
 		{
 			name: "accept-a-peer-without-every-frame",
 			why:  "A broker that runs an earlier format would be sent batches that it cannot read.",
-			file: "broker/internal/peer/peer.go",
+			file: "broker/internal/replication/peer/peer.go",
 			old:  "case !peer.Stalls:",
 			new:  "case false:",
 
-			caught: by("broker/internal/peer", "TestHelloAnnouncesEveryFrameAndRequiresThem"),
+			caught: by("broker/internal/replication/peer", "TestHelloAnnouncesEveryFrameAndRequiresThem"),
 		},
 	}
 }

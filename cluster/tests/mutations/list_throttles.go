@@ -21,11 +21,11 @@ func throttleDeliveryRules() []mutation {
 		{
 			name: "throttle-lane-ignores-its-capacity",
 			why:  "Q26: a worker with one handler would hold the slots of all shards.",
-			file: "broker/internal/queue/pool.go",
+			file: "broker/internal/delivery/queue/pool.go",
 			old:  "		most = min(most, p.startable)\n",
 			new:  "		most = max(most, p.startable)\n",
 
-			caught: by("broker/internal/queue", "TestThrottledShardsShareTheLanesCapacity"),
+			caught: by("broker/internal/delivery/queue", "TestThrottledShardsShareTheLanesCapacity"),
 		},
 		{
 			name: "throttle-consumer-keeps-its-surplus",
@@ -107,11 +107,11 @@ func throttleSlotRules() []mutation {
 		{
 			name: "throttle-frees-the-slots-of-a-dismissed-worker",
 			why:  "Q25: a worker whose lane the broker ends keeps running its jobs.",
-			file: "broker/internal/queue/member.go",
+			file: "broker/internal/delivery/queue/member.go",
 			old:  "	ev.Dismissed = !l.leaving\n",
 			new:  "	ev.Dismissed = false\n",
 
-			caught: by("broker/internal/queue", "TestOnlyAConsumersOwnLeaveFreesItsSlots"),
+			caught: by("broker/internal/delivery/queue", "TestOnlyAConsumersOwnLeaveFreesItsSlots"),
 		},
 		{
 			name: "throttle-frees-a-slot-at-its-timeout",

@@ -9,8 +9,8 @@ func tierRules() []mutation {
 		host  = "broker/host"
 		sim   = "cluster/tests/sim"
 		tier  = core + "/tier.go"
-		sweep = "broker/internal/tierwrite/plan.go"
-		read  = "broker/internal/shardlog/read.go"
+		sweep = "broker/internal/tiering/tierwrite/plan.go"
+		read  = "broker/internal/reading/shardlog/read.go"
 
 		survive = "TestTieredStreamsSurviveTheirLeaders"
 		forced  = "TestForcedPromotionKeepsTheArchive"
@@ -53,7 +53,7 @@ func tierRules() []mutation {
 		},
 		{
 			name: "tiered-leader-takes-the-archive-for-damage", why: "R6: no tiered shard would open again.",
-			file: "broker/internal/leader/open.go", old: "s.core.View().LocalStart()", new: "s.core.View().Start",
+			file: "broker/internal/shards/leader/open.go", old: "s.core.View().LocalStart()", new: "s.core.View().Start",
 			caught: by(host, "TestTieredFilesMustReachBackToTheLocalStart"),
 		},
 		{
@@ -69,7 +69,7 @@ func tierRules() []mutation {
 		{
 			name: "tiered-sweep-deletes-objects-without-a-row", why: "S11: after a forced promotion they may be the only copy.",
 			file: sweep, old: "!inHistory:\n\t\t\tplan.strays = append(plan.strays,", new: "!inHistory:\n\t\t\tplan.remove = append(plan.remove,",
-			caught: by("broker/internal/tierwrite", "TestSweepRemovesOnlyWhatTheStartHasPassed"),
+			caught: by("broker/internal/tiering/tierwrite", "TestSweepRemovesOnlyWhatTheStartHasPassed"),
 		},
 		{
 			name: "tiered-read-takes-the-archive-for-deleted", why: "S2: readers would skip acknowledged records, or retry forever.",

@@ -7,13 +7,13 @@ func tierCheckRules() []mutation {
 	const (
 		core  = "broker/shard"
 		host  = "broker/host"
-		write = "broker/internal/tierwrite"
+		write = "broker/internal/tiering/tierwrite"
 		plane = "controlplane/internal/coordinator"
 	)
 	return []mutation{
 		{
 			name: "store-file-is-deleted-without-a-check", why: "T1: a lost object would cost its records.",
-			file: "broker/internal/leader/round.go", old: "check.CheckObjects = true", new: "check.CheckObjects = false",
+			file: "broker/internal/shards/leader/round.go", old: "check.CheckObjects = true", new: "check.CheckObjects = false",
 			caught: by(host, "TestFaultyObjectIsUploadedAgainBeforeItsSegmentLeaves"),
 		},
 		{
@@ -73,7 +73,7 @@ func tierCheckRules() []mutation {
 		},
 		{
 			name: "store-segments-wait-for-a-full-disk", why: "Writes would be refused during each upload and check.",
-			file: "broker/internal/leader/space.go", old: "spare >= tierHeadroom {", new: "true {",
+			file: "broker/internal/shards/leader/space.go", old: "spare >= tierHeadroom {", new: "true {",
 			caught: by(host, "TestSegmentsLeaveASmallDiskBeforeItIsFull"),
 		},
 	}

@@ -3,7 +3,7 @@
 package main
 
 func tierStoreRules() []mutation {
-	const tierwrite = "broker/internal/tierwrite"
+	const tierwrite = "broker/internal/tiering/tierwrite"
 	return []mutation{
 		{
 			name: "sweep-a-later-leaders-objects",

@@ -103,7 +103,7 @@ var limitsTestedElsewhere = map[string]string{
 	"broker/shard TestVerdictsAreBoundedAndSpareFirstAttempts": "maxVerdicts verdictLife minVerdictLife",
 	"gateway/internal/httpapi TestExpiredRequestIsRefused":     "requestLife",
 	"broker/shard TestScheduleLimitsAndAShardThatIsFullOfThem": "MaxSchedules MaxScheduleBytes MaxScheduleSettings",
-	"broker/internal/timetable TestRefusalsNameTheirCause":     "MinEvery MaxCron",
+	"broker/internal/clock/timetable TestRefusalsNameTheirCause":     "MinEvery MaxCron",
 	"gateway/internal/httpapi TestFullDedupTableRefusesByName": "MaxMaxDedupIDs",
 	"client TestEverNewNamesExhaustNothing":                    "maxActivePublishers",
 

@@ -11,7 +11,6 @@ import (
 	"margay.dev/cmd/internal/cli/caches"
 	"margay.dev/cmd/internal/cli/contextcmd"
 	"margay.dev/cmd/internal/cli/debug"
-	"margay.dev/cmd/internal/cli/encode"
 	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/files"
 	"margay.dev/cmd/internal/cli/kafka"
@@ -31,7 +30,7 @@ import (
 )
 
 // recordFamily returns the commands of a family that reads and writes records.
-type recordFamily func(*family.Base, *records.Printer, *encode.Schemas, *publish.Source) []*cobra.Command
+type recordFamily func(*family.Base, *records.Printer, *registries.Schemas, *publish.Source) []*cobra.Command
 
 // addFamilies adds the commands of each family to root, and passes each the shared parts that it uses.
 //
@@ -41,7 +40,7 @@ func (a *app) addFamilies(root *cobra.Command, first string) {
 	base := a.Base
 	opener := registries.NewOpener(a.Conn, a.Global, a.Process.Getenv)
 	printer := records.NewPrinter(a.Terminal, opener)
-	encoders := encode.NewSchemas(a.Terminal, opener)
+	encoders := registries.NewSchemas(a.Terminal, opener)
 	source := publish.NewSource(a.Terminal, encoders)
 
 	for _, commands := range []recordFamily{caches.Commands, streams.Commands, queues.Commands} {

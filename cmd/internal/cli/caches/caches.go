@@ -9,21 +9,21 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/encode"
 	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/records"
+	"margay.dev/cmd/internal/cli/registries"
 )
 
 type app struct {
 	*family.Base
 	records  *records.Printer
-	encoders *encode.Schemas
+	encoders *registries.Schemas
 	source   *publish.Source
 }
 
 // Commands returns the package's top-level commands.
-func Commands(base *family.Base, records *records.Printer, encoders *encode.Schemas, source *publish.Source) []*cobra.Command {
+func Commands(base *family.Base, records *records.Printer, encoders *registries.Schemas, source *publish.Source) []*cobra.Command {
 	a := &app{Base: base, records: records, encoders: encoders, source: source}
 	return []*cobra.Command{
 		a.cacheCommand(),

@@ -5,17 +5,17 @@
 package publish
 
 import (
-	"margay.dev/cmd/internal/cli/encode"
+	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/cli/terminal"
 )
 
 // Source reads the values that one run writes.
 type Source struct {
 	term     *terminal.Terminal
-	encoders *encode.Schemas
+	encoders *registries.Schemas
 }
 
 // NewSource returns a Source that reads the standard input of term, and encodes with encoders.
-func NewSource(term *terminal.Terminal, encoders *encode.Schemas) *Source {
+func NewSource(term *terminal.Terminal, encoders *registries.Schemas) *Source {
 	return &Source{term: term, encoders: encoders}
 }

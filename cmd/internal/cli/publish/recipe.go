@@ -10,7 +10,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/encode"
+	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -45,7 +45,7 @@ type Recipe struct {
 	dedupID  string
 	options  []client.RecordOption
 
-	keys, values *encode.Encoder // may be nil
+	keys, values *registries.Encoder // may be nil
 }
 
 // NewRecipe checks the flags, and returns their recipe. given reports whether a flag was given.

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/broker"
-	"margay.dev/cmd/internal/cli/encode"
 	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/records"
+	"margay.dev/cmd/internal/cli/registries"
 )
 
 type app struct {
@@ -23,7 +23,7 @@ type app struct {
 }
 
 // Commands returns the package's top-level commands.
-func Commands(base *family.Base, records *records.Printer, encoders *encode.Schemas, source *publish.Source) []*cobra.Command {
+func Commands(base *family.Base, records *records.Printer, encoders *registries.Schemas, source *publish.Source) []*cobra.Command {
 	a := &app{Base: base, records: records, source: source}
 	return []*cobra.Command{
 		a.queueCommand(),

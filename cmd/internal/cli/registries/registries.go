@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package registries opens the schema registry that a command uses: the context's, or an external
-// one that flags name.
+// one that flags name. It also implements --schema and --key-schema, which encode JSON. They register
+// nothing, so that a typo creates no version.
 package registries
 
 import (
