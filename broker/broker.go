@@ -290,3 +290,26 @@ func (b *Broker) follow(s *brokerapi.Change) {
 		b.cfg.OnChange(s)
 	}
 }
+
+// RecordsOfUnknownOrigin returns how many records a topic's retention has kept in each shard that the
+// broker leads, because they were stored without their origin. It omits shards without any.
+func (b *Broker) RecordsOfUnknownOrigin() map[control.ShardRef]int64 {
+	kept := map[control.ShardRef]int64{}
+	for _, s := range b.host.Shards() {
+		if n := s.RecordsOfUnknownOrigin(); n > 0 {
+			kept[s.Ref] = n
+		}
+	}
+	return kept
+}
+
+// SurveyTier searches the store for objects that belong to no shard, until ctx ends.
+func (b *Broker) SurveyTier(ctx context.Context) { b.host.SurveyTier(ctx) }
+
+// ReviewTier has the store compared with the catalog and the manifests soon. It does not block.
+func (b *Broker) ReviewTier() { b.host.ReviewTier() }
+
+// PruneTier removes the unused objects that an order selects, and lists the rest.
+func (b *Broker) PruneTier(ctx context.Context, order brokerapi.PruneOrder) (brokerapi.PruneResult, error) {
+	return b.host.PruneTier(ctx, order)
+}

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"margay.dev/internal/brokerapi"
+	"margay.dev/router"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -129,3 +131,18 @@ func (b *Broker) SignLocally(claims token.Claims, life time.Duration) (string, e
 
 // VerifyWithGrace is like [Broker.Verify], but accepts an expired token if a new connection could use it.
 func (b *Broker) VerifyWithGrace(tok string) (*token.Claims, error) { return b.ingress.Verify(tok) }
+
+// realNames implements token.Names with the routing table.
+type realNames struct{ table *router.Table }
+
+func (n realNames) RealName(log string) (string, bool) {
+	l, found := n.table.Load().ByName(log)
+	if !found {
+		return "", false
+	}
+	info, ok := l.Info.(*control.Log)
+	if !ok {
+		return "", false
+	}
+	return control.RealName(log, info.KafkaName), true
+}

@@ -110,3 +110,10 @@ func (b *Broker) HandOver(ctx context.Context) {
 		b.mesh.Cluster.HandOver(ctx)
 	}
 }
+
+// SetCopyRate replaces [Peers.CopyRate]. It does nothing on a single node.
+func (b *Broker) SetCopyRate(bytesPerSecond int64) {
+	if b.mesh != nil {
+		b.mesh.Cluster.SetCopyRate(bytesPerSecond)
+	}
+}

@@ -10,13 +10,16 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/net/netutil"
 
 	"margay.dev/controlplane/api"
+	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/migrate"
 	"margay.dev/controlplane/internal/raftdb"
@@ -187,4 +190,52 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 		coordinator.WriteProblem(w, code.New(code.Unauthenticated, "a metrics key or an operator's token is required"))
 	})
 	return mux, rest, nil
+}
+
+func (in *instance) certificateCheck() control.StatusCheck {
+	return identity.ExpiryCheck(in.cert.Expires(), in.cfg.Wall())
+}
+
+// readyz also fails if the certificate has expired, so that a load balancer picks another instance.
+func (in *instance) readyz(w http.ResponseWriter, r *http.Request) {
+	c := in.certificateCheck()
+	if c.OK {
+		in.front.readyz(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusServiceUnavailable)
+	_ = json.NewEncoder(w).Encode(map[string]any{"ready": false, "checks": []control.StatusCheck{c}}) // the prober has disconnected
+}
+
+// repeatCauseAfter is how often a lasting cause of an outage is logged.
+const repeatCauseAfter = time.Minute
+
+// outage holds the causes that were logged recently. It is empty while the catalog is writable.
+type outage struct {
+	logged map[string]bool
+	since  time.Time
+}
+
+// isNew reports whether err's cause has not been logged recently, and notes it. Errors that differ
+// only in numbers, such as local ports, have the same cause.
+func (o *outage) isNew(err error, now time.Time) bool {
+	if o.logged == nil || now.Sub(o.since) >= repeatCauseAfter {
+		o.logged, o.since = map[string]bool{}, now
+	}
+	cause := strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")
+	known := o.logged[cause]
+	o.logged[cause] = true
+	return !known
+}
+
+// setFault records why the catalog cannot be written, or that it can. It logs each cause of an outage.
+// Calls must not overlap.
+func (in *instance) setFault(err error) {
+	failing := in.outage.logged != nil
+	if in.front.setFault(err); err == nil {
+		in.outage = outage{}
+	} else if in.outage.isNew(err, time.Now()) && failing {
+		in.cfg.Logger.Error("the catalog is still not writable", "error", err)
+	}
 }

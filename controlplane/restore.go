@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
@@ -241,4 +242,14 @@ func (p *RestorePlan) firstAssignment(ref control.ShardRef, members []string, ge
 		a.Replication.Copies = append(a.Replication.Copies, brokerapi.Copy{Node: node, Generation: generation})
 	}
 	return a.Collapse()
+}
+
+// StoredLogs reads the catalog of a stopped single node from its [Config.Dir], and changes nothing. It sets
+// only Cluster, RestoredVersion and Logs. If there is no catalog, the error matches [io/fs.ErrNotExist].
+func StoredLogs(dir string) (brokerapi.Snapshot, error) {
+	rows, err := boltdb.Rows(filepath.Join(dir, CatalogName))
+	if err != nil {
+		return brokerapi.Snapshot{}, err
+	}
+	return store.StoredLogs(rows)
 }

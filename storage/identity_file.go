@@ -190,3 +190,13 @@ func (s *stamp) admits(id Identity) error {
 		"start with the directory of this node, or with the node and cluster of this directory",
 		ErrForeign, s.Node, s.Cluster, id.Node, id.Cluster)
 }
+
+// ReadIdentity returns the node and cluster that own a data directory, without writing to it. If
+// the directory is new or empty, it returns [ErrNotExist].
+func ReadIdentity(fsys vfs.FS, dir string) (Identity, error) {
+	s, err := loadStamp(fsys, dir)
+	if err != nil {
+		return Identity{}, fmt.Errorf("read identity of %s: %w", dir, err)
+	}
+	return Identity{Node: s.Node, Cluster: s.Cluster}, nil
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 
+	"margay.dev/storage/internal/journal"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 )
@@ -56,4 +57,30 @@ func (d *Dir) removeTree(dir string) error {
 		}
 	}
 	return d.fs.Remove(dir)
+}
+
+// RemoveShard deletes the local copy of a closed shard so that it can be copied again from its
+// leader. After a crash the shard is either intact or absent, and is never reported as missing.
+func (d *Dir) RemoveShard(id batch.LogID, shard uint32) error {
+	made, dir := d.Marker(id, shard), d.ShardDir(id, shard)
+	trash := dir + vfs.TempSuffix
+	key := journal.Key{Log: id, Shard: shard}
+	_ = d.journal.restore(key) // a segment that cannot be written must still be removable
+	if err := d.journal.void(key); err != nil {
+		return fmt.Errorf("remove shard %d of log %s: %w", shard, id, err)
+	}
+	for _, step := range []func() error{
+		func() error { return d.fs.Remove(made) },
+		func() error { return d.fs.SyncDir(path.Dir(made)) },
+		func() error { return d.removeTree(trash) }, // left by an interrupted call
+		func() error { return d.fs.Rename(dir, trash) },
+		func() error { return d.fs.SyncDir(path.Dir(dir)) },
+		func() error { return d.fs.Remove(made + skipNoteSuffix) }, // only now, because the segments need it
+		func() error { return d.removeTree(trash) },
+	} {
+		if err := step(); err != nil && !errors.Is(err, vfs.ErrNotExist) {
+			return fmt.Errorf("remove shard %d of log %s: %w", shard, id, err)
+		}
+	}
+	return nil
 }

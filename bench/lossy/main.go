@@ -35,6 +35,7 @@ import (
 	"margay.dev/bench/internal/program"
 	"margay.dev/bench/internal/systems"
 	"margay.dev/bench/internal/tun"
+	"margay.dev/cluster/local"
 	"margay.dev/internal/netem"
 )
 
@@ -136,4 +137,64 @@ func drive(ctx context.Context, binary, contextFile string, workload []string) (
 		err = json.Unmarshal(printed, &result)
 	}
 	return result, err
+}
+
+// link reflects IPv4 packets through a path, which serves both directions.
+type link struct {
+	path *netem.Path
+
+	packets, dropped int // valid once relay has returned
+}
+
+func newLink(shape netem.Link) (*link, error) {
+	l := &link{path: netem.NewPath(1)}
+	return l, l.path.Set(shape)
+}
+
+// relay serves a device until it is closed.
+func (l *link) relay(ctx context.Context, tun io.ReadWriter) (err error) {
+	buf := make([]byte, 64<<10)
+	read := func() ([]byte, error) {
+		for {
+			n, err := tun.Read(buf)
+			if err != nil {
+				return nil, err
+			}
+			if n >= 20 && buf[0]>>4 == 4 {
+				l.packets++
+				// Swapping source and destination leaves the IP, TCP and UDP checksums valid.
+				return slices.Concat(buf[:12], buf[16:20], buf[12:16], buf[20:n]), nil
+			}
+		}
+	}
+	l.dropped, err = l.path.Packets(ctx, 0, read, func(packet []byte) error {
+		_, err := tun.Write(packet)
+		return err
+	})
+	if errors.Is(err, os.ErrClosed) {
+		return nil
+	}
+	return fmt.Errorf("relay packets: %w", err)
+}
+
+// measureCluster runs a workload on three brokers that reach each other's peer ports across the link.
+func measureCluster(ctx context.Context, binaries, dir, peers, congestion string, workload []string) (_ map[string]any, err error) {
+	// A local cluster listens on 127.0.0.1, so the link must reflect packets to that address.
+	if err := os.WriteFile("/proc/sys/net/ipv4/conf/"+device+"/route_localnet", []byte("1"), 0o600); err != nil {
+		return nil, fmt.Errorf("route loopback addresses across the link: %w", err)
+	}
+	route := []string{"ip", "route", "replace", farAddress, "dev", device, "src", "127.0.0.1", "congctl", congestion}
+	if _, err := launch.Run(ctx, launch.Command{Argv: route}); err != nil {
+		return nil, err
+	}
+	binary := filepath.Join(binaries, "margay")
+	c, err := local.Up(ctx, local.Config{
+		Binary: binary, Dir: filepath.Join(dir, "data"), ProcessFaultsOnly: true, RebalanceAfter: "off",
+		Settings: []string{"cluster.peer_transport=" + peers, "cluster.peer_advertise=" + farAddress},
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, c.Down()) }()
+	return drive(ctx, binary, c.ContextFile(), workload)
 }

@@ -2,6 +2,13 @@
 
 package group
 
+import (
+	"fmt"
+	"maps"
+	"math/bits"
+	"slices"
+)
+
 // This file counts the messages of the groups, and decides whether the counts are exact.
 
 // count sets the figures of i that describe waiting and claimed messages. If in doubt, a message counts as ready.
@@ -95,4 +102,88 @@ func (s *Groups) CountAt(at int64, count func()) {
 	s.env.asOf = max(stepped, at)
 	count()
 	s.env.asOf = stepped // only a step may move the time of claims and deliveries
+}
+
+// shortGap is the longest run of a filtered group's messages that [Groups.Depth] counts one by one.
+const shortGap = 8
+
+// Depth counts the messages that are outstanding in at least one group. Each counts once.
+func (s *Groups) Depth() uint64 {
+	end := s.env.log.end
+	var unpassed ranges
+	// Adding a million single messages to the ranges would block the shard for a second.
+	single := map[uint64]uint64{} // a sparse bitmap, by offset/64
+	var scattered []*Group
+	for _, g := range s.groups.byID {
+		if s.Len() == 1 {
+			return g.backlogSize()
+		}
+		if g.filtered() {
+			scattered = append(scattered, g)
+		}
+		g.passed.eachGap(0, end, func(gap span) {
+			if !g.filtered() || gap.len() > shortGap {
+				unpassed.add(gap.from, gap.to)
+			}
+		})
+	}
+	add := func(o uint64) {
+		if !unpassed.has(o) {
+			single[o/64] |= 1 << (o % 64)
+		}
+	}
+	for _, g := range scattered {
+		g.passed.eachGap(0, end, func(gap span) {
+			for o := gap.from; o < gap.to && gap.len() <= shortGap; o++ {
+				add(o)
+			}
+		})
+	}
+	for _, g := range s.groups.byID {
+		for o := range g.parked {
+			add(o)
+		}
+	}
+	n := unpassed.total()
+	for x := range s.env.log.deletedSpans() {
+		n -= x.to - x.from - unpassed.missing(x.from, x.to)
+	}
+	for _, word := range single {
+		n += uint64(bits.OnesCount64(word))
+	}
+	return n
+}
+
+// DeadLetterCount returns the sum of the groups' dead letters.
+func (s *Groups) DeadLetterCount() (n uint64) {
+	for _, g := range s.groups.byID {
+		n += uint64(len(g.dead))
+	}
+	return n
+}
+
+// Holder describes what makes a queue keep the most messages, and the remedy. It compares numbers of
+// messages, because their sizes are known only in total.
+func (s *Groups) Holder() string {
+	if s.Len() == 0 {
+		return "it has no group: create one, or purge the queue"
+	}
+	var most uint64
+	holder := "it keeps messages that are yet to be committed or compacted: wait"
+	consider := func(n uint64, format string, args ...any) {
+		if n > most {
+			most, holder = n, fmt.Sprintf(format, args...)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.groups.byName)) {
+		g := s.groups.byName[name]
+		unsettled, dead := g.backlogSize(), uint64(len(g.dead))
+		consider(unsettled, "group %q has %d unsettled messages: consume them, or delete the group", name, unsettled)
+		consider(dead, "group %q has %d dead letters: redrive or discard them", name, dead)
+	}
+	consider(s.Unmatched(), "no group selects %d of its messages: create a group for them, or purge the queue", s.Unmatched())
+	var replies uint64
+	s.Replies(func(_, _ uint64) { replies++ })
+	consider(replies, "it keeps %d replies for their callers: wait until they expire", replies)
+	return holder
 }

@@ -3,6 +3,10 @@
 package group
 
 import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -96,4 +100,52 @@ func (s *Groups) Entries() []batch.Entry {
 	out = append(out, s.env.calls.entries()...)
 	out = append(out, s.env.dropped.entries()...)
 	return append(out, s.commands.ids.entries()...)
+}
+
+// AppendNote appends the state that a replay derives and [Groups.Entries] omits: the [callDeadlines].
+func (s *Groups) AppendNote(dst []byte) []byte {
+	d, le := &s.env.calls.deadlines, binary.LittleEndian
+	dst = le.AppendUint64(dst, uint64(d.mergeAt))
+	for _, r := range d.runs {
+		for _, v := range [...]uint64{r.offsets.from, r.offsets.to, r.name, uint64(r.expires)} {
+			dst = le.AppendUint64(dst, v)
+		}
+	}
+	return dst
+}
+
+// RestoreNote applies the result of [Groups.AppendNote]. It must follow the replay of the entries.
+func (s *Groups) RestoreNote(note []byte) error {
+	const head, row = 8, 4 * 8
+	if len(note)%row != head {
+		return fmt.Errorf("restore the deadlines of calls: %d bytes are no whole number of runs", len(note))
+	}
+	d, le := &s.env.calls.deadlines, binary.LittleEndian
+	d.mergeAt = int(le.Uint64(note))
+	for b := note[head:]; len(b) > 0; b = b[row:] {
+		offsets := span{le.Uint64(b), le.Uint64(b[8:])}
+		d.runs = append(d.runs, deadlineRun{offsets: offsets, name: le.Uint64(b[16:]), expires: int64(le.Uint64(b[24:]))})
+	}
+	return nil
+}
+
+// The following methods correct a replay from which a repair has removed batches.
+
+// ReplaceNamesake removes the group that has an entry's name and another id. Its deletion must have been lost.
+func (s *Groups) ReplaceNamesake(e batch.Group) {
+	if g := s.groups.byName[e.Name]; g != nil && g.id != e.ID {
+		s.groups.remove(g)
+	}
+}
+
+// LoseDeleted is like [Groups.Lose], but needs no index of the relocated messages. relocated lists those that
+// the log holds, ascending.
+func (s *Groups) LoseDeleted(below uint64, relocated []uint64) {
+	kept := func(offset uint64) bool {
+		_, found := slices.BinarySearch(relocated, offset)
+		return found
+	}
+	for _, g := range s.groups.inOrder() {
+		g.lose(0, below, kept, &relocations{offsets: span{0, below}, kept: relocated}, byLimit)
+	}
 }

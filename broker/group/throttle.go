@@ -3,9 +3,12 @@
 package group
 
 import (
+	"container/heap"
+	"math"
 	"slices"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 // throttle enforces a group's [batch.Throttle] in one shard. The dispatcher asks it before each delivery:
@@ -206,4 +209,95 @@ func (t *throttle) postpone(jump int64) {
 func (t *throttle) bytes() int {
 	timers := len(t.slots.timers) + len(t.keys.timers)
 	return len(t.keys.byKey)*throttledKeyBytes + (len(t.slots.resting)+len(t.inheritedKeys.keys))*restBytes + timers*timerBytes
+}
+
+// storedThrottle returns the stored form of a request's [batch.GroupSettings.Throttle]. An empty one is not
+// stored, so that a group without a throttle has only one form.
+func storedThrottle(t *batch.Throttle) *batch.Throttle {
+	if t.IsZero() {
+		return nil
+	}
+	return t
+}
+
+// checkDivisible refuses a new max_running that would leave a shard without a slot. current is the group's
+// throttle, or nil. Its max_running stays valid if the stream has outgrown it, so that clients can still declare,
+// copy and update the group.
+func (x *Command) checkDivisible(wanted, current *batch.Throttle) *code.Error {
+	if wanted == nil {
+		return nil
+	}
+	n := wanted.Group.MaxRunning
+	if n == 0 || n >= x.MinRunning {
+		return nil
+	}
+	if current != nil && current.Group.MaxRunning == n {
+		return nil
+	}
+	return code.New(code.BadRequest, "group %q: throttle's max_running of %d is divided among the log's %d shards, so it must be at least %[3]d: "+
+		"raise it, or use a log with fewer shards", x.Name, n, x.MinRunning)
+}
+
+// micros is a point in the shard's time, in Unix microseconds.
+type micros int64
+
+// never is later than every other time, so min ignores it.
+const never micros = math.MaxInt64
+
+// orNever converts a time in microseconds for which zero means that nothing is due.
+func orNever(at int64) micros {
+	if at == 0 {
+		return never
+	}
+	return micros(at)
+}
+
+// timerBytes is the estimated size of a [timer].
+const timerBytes = 24
+
+// timer is a time at which a throttle looks at a key or a slot again.
+type timer struct {
+	at int64 // us
+	id uint64
+}
+
+// timerHeap is a min-heap of timers. Its users skip the obsolete ones when they are due.
+type timerHeap []timer
+
+func (h timerHeap) Len() int           { return len(h) }
+func (h timerHeap) Less(i, j int) bool { return h[i].at < h[j].at }
+func (h timerHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+
+// Push is for container/heap.
+func (h *timerHeap) Push(x any) { *h = append(*h, x.(timer)) }
+
+// Pop is for container/heap.
+func (h *timerHeap) Pop() any {
+	n := len(*h) - 1
+	last := (*h)[n]
+	*h = (*h)[:n]
+	if n == 0 {
+		*h = nil
+	}
+	return last
+}
+
+func (h *timerHeap) add(at int64, id uint64) { heap.Push(h, timer{at, id}) }
+
+// first returns the earliest time.
+func (h timerHeap) first() micros {
+	if len(h) == 0 {
+		return never
+	}
+	return micros(h[0].at)
+}
+
+func (h timerHeap) due(now int64) bool { return len(h) > 0 && h[0].at <= now }
+
+func (h *timerHeap) pop() timer { return heap.Pop(h).(timer) }
+
+func (h timerHeap) postpone(by int64) {
+	for i := range h {
+		h[i].at += by
+	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"margay.dev/broker/internal/accounting/meter"
 	"margay.dev/broker/internal/clock/brokertime"
 	"margay.dev/broker/internal/clock/timetable"
 	"margay.dev/broker/internal/disk/diskhealth"
@@ -226,4 +227,22 @@ func (h *Host) Run(ctx context.Context) error {
 		return err
 	}
 	return nil // a requested shutdown is no error
+}
+
+// NextConnection numbers a Kafka connection. The result is above all earlier ones; see [shard.Publish.Connection].
+func (h *Host) NextConnection() uint64 { return h.connections.Add(1) }
+
+// IsConnection reports whether [Host.NextConnection] has returned a number.
+func (h *Host) IsConnection(number uint64) bool { return number <= h.connections.Load() }
+
+// History returns the pool in which the broker works on history. It is nil in a simulation.
+func (h *Host) History() *historypool.Pool { return h.history }
+
+func (h *Host) historyMetrics(on meter.Set) {
+	on.GaugeFunc("margay_history_waiting", "Replays, searches and background jobs that wait for a permit of the history pool.", func() float64 {
+		return float64(h.History().Waiting())
+	})
+	on.CounterFunc("margay_history_slices_total", "Times that a job got a permit of the history pool.", func() uint64 {
+		return h.History().Granted()
+	})
 }

@@ -204,3 +204,8 @@ func (l *lane) sendBytes(frame []byte) {
 		l.lane.Reset(code.Overloaded)
 	}
 }
+
+// CursorHeld reports whether a subscription has the cursor open in a shard.
+func (s *Server) CursorHeld(ref host.Ref, cursor string) bool {
+	return s.holders.Held(ref.Log, cursor, ref.Shard)
+}

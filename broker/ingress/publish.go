@@ -261,3 +261,61 @@ func deletesKeys(s *host.Shard, b batch.Batch) bool {
 		}
 	}
 }
+
+// batchLimits returns the limits for the batches of a connection. Kafka limits only the size of a batch,
+// so its producers are exempt from the default limits of keys and headers. A limit that the operator has
+// changed applies to everyone.
+func (c *Config) batchLimits(features wire.Features) batch.Limits {
+	// Any client can offer the feature, so it counts only on a broker that serves Kafka clients anyway.
+	if !c.KafkaEnabled || !features.Has(wire.FeatureKafkaProducers) {
+		return c.Batch
+	}
+	limits, wide := c.Batch.Effective(), c.Batch.Widened()
+	if limits.Key == batch.MaxKey {
+		limits.Key = wide.Key
+	}
+	if limits.Headers == batch.MaxHeaders {
+		limits.Headers = wide.Headers
+	}
+	if limits.HeaderBytes == batch.MaxHeaderBytes {
+		limits.HeaderBytes = wide.HeaderBytes
+	}
+	return limits
+}
+
+// ShardPublish converts a publish frame, whose checked batch is b, to a shard's request. It calls
+// wall only if the frame has a timeout.
+func ShardPublish(f *wire.Publish, b batch.Batch, wall func() time.Time) shard.Publish {
+	p := shard.Publish{Batch: b, Previous: f.Previous, Passable: f.Passable, Attempt: f.Attempt, Level: shard.AckLevel(f.Ack)}
+	p.External, p.Doubt, p.Probe = f.External.IsSet(), time.Duration(f.External.DoubtMs)*time.Millisecond, f.Probe
+	p.FenceCopies = p.External && (f.Previous == wire.FenceCopies || f.Previous == wire.SlowOriginalFenceCopies)
+	p.SlowOriginal = p.External && (f.Previous == wire.SlowOriginal || f.Previous == wire.SlowOriginalFenceCopies)
+	for _, x := range f.Conditions {
+		p.Conditions = append(p.Conditions, shard.Condition{Record: int(x.Record), Version: x.Version, Generation: x.Generation})
+	}
+	for _, x := range f.Derives {
+		p.Derives = append(p.Derives, shard.Derive{Record: int(x.Record), Op: shard.Op(x.Op)})
+	}
+	if f.TimeoutMs > 0 {
+		p.Deadline = wall().Add(time.Duration(f.TimeoutMs) * time.Millisecond).UnixMicro()
+	}
+	return p
+}
+
+// Published converts a shard's acknowledgement to the response frame.
+func Published(ack shard.Ack) wire.Published {
+	f := wire.Published{
+		BaseOffset: ack.BaseOffset, Generation: ack.Generation, AppendTime: ack.AppendTime, Count: ack.Count, Replicas: ack.Replicas,
+		Sums: ack.Sums,
+	}
+	if ack.Flushed {
+		f.Reached |= wire.ReachedFlushed
+	}
+	if ack.Committed {
+		f.Reached |= wire.ReachedCommitted
+	}
+	if ack.Duplicate {
+		f.Reached |= wire.ReachedDuplicate
+	}
+	return f
+}

@@ -2,7 +2,11 @@
 
 package shard
 
-import "time"
+import (
+	"time"
+
+	"margay.dev/wire/batch"
+)
 
 // Cleanup holds the settings that time a cache's compaction and expiry. A zero duration sets no limit.
 type Cleanup struct {
@@ -107,4 +111,29 @@ func (c *compactor) mostlyGarbage(segments []Segment) bool {
 	live := c.liveBytes()
 	crowded := c.cfg.MaxBytes > 0 && total > c.cfg.MaxBytes && total > live+2*c.cfg.SegmentBytes // memory logs only
 	return total > compactionRatio*live+c.cfg.SegmentBytes || crowded
+}
+
+// covers reports whether the retention applies to the records of an origin.
+func (c Cleanup) covers(origin batch.Origin) bool {
+	switch origin {
+	case batch.OriginKafkaRetained:
+		return true
+	case batch.OriginKafka: // a TTL that was set later is only for native records
+		return c.DeletePolicy
+	case batch.OriginUnknown:
+		return c.DeletePolicy && c.ExpireUnknown
+	default:
+		return false
+	}
+}
+
+// originOf returns the origin of a publish's records.
+func (c Cleanup) originOf(p *Publish) batch.Origin {
+	switch {
+	case !p.FromKafka:
+		return batch.OriginNative
+	case c.Retention > 0 || c.CompactPolicy:
+		return batch.OriginKafkaRetained
+	}
+	return batch.OriginKafka
 }

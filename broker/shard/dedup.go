@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"crypto/sha256"
 	"slices"
 	"sort"
 	"time"
@@ -176,4 +177,71 @@ func (t *dedups) remember(b batch.Batch) {
 	if id := b.DedupID(); id != nil {
 		t.store(dedup{id: string(id), offset: b.BaseOffset(), appendTime: b.AppendTime(), sum: t.sumOf(b)})
 	}
+}
+
+// The repeat of an increment returns the first sum (C3). Compaction may remove the record that holds it within the
+// dedup window, so the leader keeps the sum with the id. No checkpoint or state note has it.
+
+// keySum is the result of an increment.
+type keySum struct {
+	key   [sha256.Size / 2]byte // a hash, which has a fixed size and does not keep an erased key
+	value int64
+}
+
+// hashOfKey returns the hash of the key of a batch's first record.
+func hashOfKey(b batch.Batch) [sha256.Size / 2]byte {
+	var m batch.Meta
+	_, _ = b.Metas().Next(&m) // the batch was validated on arrival
+	hash := sha256.Sum256(m.Key)
+	return [sha256.Size / 2]byte(hash[:])
+}
+
+// sumOf returns the result of a batch with a dedup id, if this leader has just appended it as an increment.
+func (t *dedups) sumOf(b batch.Batch) *keySum {
+	pending := t.log.pending
+	if len(pending) == 0 {
+		return nil
+	}
+	e := &pending[len(pending)-1]
+	if len(e.sums) != 1 || e.batch.Sequence() != b.Sequence() {
+		return nil
+	}
+	return &keySum{key: hashOfKey(b), value: e.sums[0]}
+}
+
+// RememberedSums returns the [Ack.Sums] for a duplicate of the record at an offset, or nil if they are not in memory.
+func (c *Core) RememberedSums(retry *Publish, offset uint64) []int64 {
+	id := retry.Batch.DedupID()
+	if id == nil || len(retry.Derives) != 1 || !retry.Derives[0].Op.adds() {
+		return nil
+	}
+	was := c.dedups.find(id)
+	if was == nil || was.offset != offset || was.sum == nil {
+		return nil
+	}
+	// The caller is authorized only for the key that it sent, and may have used another writer's id.
+	if was.sum.key != hashOfKey(retry.Batch) {
+		return nil
+	}
+	return []int64{was.sum.value}
+}
+
+// staleRoutes is how long after shards were added a publisher may still write by the old count.
+const staleRoutes = time.Minute
+
+// probes responds to publishes that only ask whether they are stored. Added shards move keys, so a
+// publisher looks for a repeated write in the shards that its key has left.
+type probes struct {
+	shards uint32 // the log's number of shards, according to the latest probe
+	since  int64  // shard time (us) of the first probe with that number; never before the change
+}
+
+// missed returns the response to a probe that is no duplicate. Its retry time tells the publisher for
+// how long this shard may hold dedup ids of keys that have left it. A new leader starts that time again.
+func (x *probes) missed(at int64, shards uint32, window time.Duration) *code.Error {
+	if shards != x.shards {
+		x.shards, x.since = shards, at
+	}
+	left := window + staleRoutes - time.Duration(at-x.since)*time.Microsecond
+	return code.New(code.NotFound, "the shard has not stored the write").With(code.DetailIndex, 0).Retry(max(left, 0))
 }

@@ -11,6 +11,7 @@ import (
 	"margay.dev/client/internal/contexts"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/token"
 )
 
 // Stream is a stream with all of its settings.
@@ -284,3 +285,43 @@ func (c *Client) UpdateQueue(ctx context.Context, name string, version uint64, p
 func (c *Client) DeleteQueue(ctx context.Context, name string, version uint64) error {
 	return c.logs(control.PresetQueue).remove(ctx, name, version)
 }
+
+type (
+	// ScopeSpec describes a tenant or a namespace to create.
+	// Its fields:
+	//
+	//	go doc margay.dev/wire/control.ScopeSpec
+	ScopeSpec = control.ScopeSpec
+	// Grant allows actions on logs. [token.ParseGrant] reads one in the notation of the command line.
+	// Its fields:
+	//
+	//	go doc margay.dev/wire/token.Grant
+	Grant = token.Grant
+	// RoleSpec is a named set of grants.
+	// Its fields:
+	//
+	//	go doc margay.dev/wire/control.RoleSpec
+	RoleSpec = control.RoleSpec
+	// APIKeySpec describes an API key to create.
+	// Its fields:
+	//
+	//	go doc margay.dev/wire/control.APIKeySpec
+	APIKeySpec = control.APIKeySpec
+	// ProviderSpec describes an OpenID Connect provider.
+	// Its fields:
+	//
+	//	go doc margay.dev/wire/control.ProviderSpec
+	ProviderSpec = control.ProviderSpec
+	// Quota limits a tenant or a log.
+	// Its fields:
+	//
+	//	go doc margay.dev/wire/control.Quota
+	Quota = control.Quota
+	// Manifest is the configuration of tenants, as exported and applied.
+	// Its fields:
+	//
+	//	go doc margay.dev/wire/control.Manifest
+	Manifest = control.Manifest
+	// ApplyOptions qualify [control.Tenancy.ApplyFile], which applies the file of `margay apply`.
+	ApplyOptions = control.ApplyOptions
+)

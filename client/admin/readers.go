@@ -4,6 +4,7 @@ package admin
 
 import (
 	"context"
+	"iter"
 
 	"margay.dev/wire/control"
 )
@@ -54,4 +55,22 @@ func (c *Client) Connections(ctx context.Context, tenant string) (all []Connecti
 // can reconnect unless its key is revoked.
 func (c *Client) CloseConnection(ctx context.Context, tenant, id string) error {
 	return c.http.CloseConnection(ctx, tenant, id)
+}
+
+// UsageQuery selects logs by their full names, and orders the results.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.UsageQuery
+type UsageQuery = control.UsageQuery
+
+// LogUsage iterates over the selected logs with their size and traffic. An error is the last
+// element. Usage is nil unless the caller may read or manage the whole log.
+func (c *Client) LogUsage(ctx context.Context, q UsageQuery) iter.Seq2[control.LogSummary, error] {
+	return c.http.LogUsage(ctx, q)
+}
+
+// Consumers returns a page of the selected logs' groups and durable subscriptions, with their lag.
+// The cursor is empty, or Next of the previous page.
+func (c *Client) Consumers(ctx context.Context, q UsageQuery, cursor string) (control.ConsumerPage, error) {
+	return c.http.Consumers(ctx, q, cursor)
 }

@@ -103,3 +103,14 @@ func (t target) recreateTopic(ctx context.Context) (string, error) {
 func (t target) stopAllControlPlanes(ctx context.Context) (string, error) {
 	return strings.Join(t.ControlPlanes(), ", ") + " stopped", t.Stop(ctx, t.ControlPlanes()...)
 }
+
+// startTransactions starts an exactly-once Kafka application on topics of its own.
+func (l *load) startTransactions(ctx context.Context, c *local.Cluster, seed uint64) error {
+	w, err := workload.StartTransactions(ctx, workload.Config{Log: "chaos-kafka-txn", Pause: pause, Seed: seed}, c.KafkaBrokers())
+	if err != nil {
+		return err
+	}
+	l.workloads = append(l.workloads, namedWorkload{"kafka-transactions", w})
+	l.builtIn = append(l.builtIn, w.Topics()...)
+	return nil
+}

@@ -4,12 +4,15 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/history"
+	"margay.dev/controlplane/internal/rotation"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -176,4 +179,110 @@ func (a *API) drop(ctx context.Context, in *dropInput) (*struct{}, error) {
 		return nil, a.fail(ctx, err)
 	}
 	return nil, nil
+}
+
+func (a *API) registerFormat(c Cluster, op func(id, method, path, summary string) huma.Operation) {
+	raise := op("raise-format", http.MethodPost, control.FormatRaisePath, "Raise the format version, which closes the way back to releases without it")
+	registerResult(a, raise, func(ctx context.Context, in *payload[control.FormatRaiseRequest]) (control.StatusFormat, error) {
+		of(ctx).note("version", fmt.Sprint(in.Body.Version))
+		return c.RaiseFormat(ctx, in.Body.Version)
+	})
+}
+
+// maxWarnings bounds [control.Status.Warnings].
+const maxWarnings = 100
+
+type statusOutput struct {
+	Body control.Status
+}
+
+func (a *API) registerStatus() {
+	if a.cfg.Status == nil {
+		return
+	}
+	huma.Register(a.huma, a.operation(huma.Operation{
+		OperationID: "get-status", Method: http.MethodGet, Path: control.StatusPath, Tags: []string{"node"},
+		Summary: "Get the health of the node or cluster",
+		Description: "Returns a verdict with its reasons, resource usage and cumulative counters. Also read warnings, which leave the " +
+			"verdict alone: a dead control plane instance has the warning instance_down, and the state down in instances.",
+	}), func(ctx context.Context, _ *struct{}) (*statusOutput, error) {
+		status := a.cfg.Status()
+		if a.cfg.Tenancy != nil {
+			warnings := slices.Concat(status.Warnings, a.cfg.Tenancy.ExpiryWarnings(), a.schemaWarnings(ctx))
+			status.Warnings = warnings[:min(len(warnings), maxWarnings)]
+		}
+		if a.cfg.Cluster != nil {
+			a.cfg.Cluster.DescribeSite(&status, a.cfg.Wall())
+		}
+		return &statusOutput{Body: status}, nil
+	})
+}
+
+func (a *API) registerCA() {
+	if a.cfg.Invitations == nil {
+		return
+	}
+	type operation = func(*rotation.Service, context.Context) (control.CAStatus, error)
+	add := func(r route, do operation) {
+		r.tag = "cluster"
+		serve(a, r, func(ctx context.Context, _ *struct{}) (*payload[control.CAStatus], error) {
+			if r.method != http.MethodGet && !claimsOf(ctx).Allows(token.Any, control.BackupResource) {
+				return nil, code.New(code.PermissionDenied, "a rotation of the CA requires all permissions on the cluster")
+			}
+			if a.cfg.Rotation == nil {
+				return nil, code.New(code.Conflict, "only joined nodes rotate their CA: make this node a cluster with `margay node invite`, "+
+					"or restore its backup with `margay restore --new-trust`")
+			}
+			return respond(do(a.cfg.Rotation, ctx))
+		})
+	}
+	add(route{
+		id: "get-ca", method: http.MethodGet, path: control.CAPath,
+		summary: "Get the CA of joined nodes, and the progress of its rotation",
+	}, (*rotation.Service).Status)
+	add(route{
+		id: "rotate-ca", method: http.MethodPost, path: control.CAPath + "/rotate",
+		summary: "Trust a new CA in addition to the current one, replace the signing keys, and revoke all invitations",
+	}, (*rotation.Service).Start)
+	add(route{
+		id: "finish-ca-rotation", method: http.MethodPost, path: control.CAPath + "/finish",
+		summary: "Reissue the nodes' certificates from the new CA, and drop the old one",
+	}, (*rotation.Service).Finish)
+}
+
+type exportOutput struct{ Body control.CatalogExport }
+
+func (a *API) registerExport() {
+	if a.cfg.Export == nil {
+		return
+	}
+	huma.Register(a.huma, a.operation(huma.Operation{
+		OperationID: "export-catalog", Method: http.MethodGet, Path: control.CatalogPath,
+		Summary: "Export the catalog for a backup", Tags: []string{"cluster"}, Metadata: orBackup(nil),
+	}), func(ctx context.Context, _ *struct{}) (*exportOutput, error) {
+		claims := claimsOf(ctx)
+		if !claims.Allows(token.Backup, control.BackupResource) {
+			return nil, a.fail(ctx,
+				code.New(code.PermissionDenied, "a backup requires the grant backup, or all permissions on the cluster"))
+		}
+		e, err := a.cfg.Export(ctx)
+		if err != nil {
+			return nil, a.fail(ctx, err)
+		}
+		if a.cfg.Tenancy != nil { // the only successful read that is audited
+			a.cfg.Tenancy.Record(of(ctx).intent.Entry)
+		}
+		a.cfg.Logger.Info("catalog exported", "subject", claims.Subject, "peer", of(ctx).address)
+		return &exportOutput{e}, nil
+	})
+}
+
+// registerIdentity serves an open route, so that a caller can ask before it sends a key to an address.
+func (a *API) registerIdentity() {
+	huma.Register(a.huma, a.operation(huma.Operation{
+		OperationID: "get-identity", Method: http.MethodGet, Path: control.IdentityPath, Security: open(), Tags: []string{"cluster"},
+		Summary: "Get what tells this cluster from others, and from its restored or promoted copies",
+	}), func(context.Context, *struct{}) (*payload[control.ClusterIdentity], error) {
+		return respond(a.cfg.Identity(), nil)
+	})
 }

@@ -154,3 +154,68 @@ func (v *View) compareLeaders(r *brokerapi.Replication, x, y string) int {
 	}
 	return cmp.Or(cmp.Compare(rank(x), rank(y)), cmp.Compare(v.Leads[x], v.Leads[y]))
 }
+
+// Due returns why the shard's leader is about to be replaced, or "" if it is not.
+func (v *View) Due(a brokerapi.Assignment) string {
+	switch r := a.Replication; {
+	case r == nil || a.Leader == "":
+		return ""
+	case !r.Counts(a.Leader):
+		return "leader " + a.Leader + " has no intact copy"
+	case v.Live(a.Leader) && v.registered[a.Leader].StartID != r.LeaderStart:
+		return "leader " + a.Leader + " restarted"
+	case v.Leaderless(a, a.Leader):
+		return "leader " + a.Leader + " resigned"
+	case majority(r, func(m string) bool { return v.Leaderless(a, m) }):
+		return "leader " + a.Leader + " does not replicate the shard"
+	}
+	return v.cutOff(a)
+}
+
+// Leaderless reports whether node has voted, or has no live leader, in the shard's generation.
+func (v *View) Leaderless(a brokerapi.Assignment, node string) bool {
+	return slices.ContainsFunc(v.reports[a.Ref()].votes, func(x from[brokerapi.Vote]) bool {
+		return x.node == node && x.report.Generation == a.Generation
+	})
+}
+
+// cutOff returns a reason if another member reaches a majority and the leader does not, or "".
+func (v *View) cutOff(a brokerapi.Assignment) string {
+	r := a.Replication
+	// Without heartbeats from a majority an election could not finish, and the links between the
+	// silent brokers may well be up.
+	if v.ReachesMajority(r, a.Leader) || !majority(r, v.Live) {
+		return ""
+	}
+	for _, m := range r.Members {
+		if r.Counts(m) && v.Live(m) && v.ReachesMajority(r, m) {
+			return "leader " + a.Leader + " cannot reach a majority"
+		}
+	}
+	return ""
+}
+
+// Wipe is [Lose] for a broker that has registered with another data directory, or with an older
+// state of its own. The directory that it returns with may hold the only copy of acknowledged
+// records, so the broker is to set its files aside instead of deleting them.
+func Wipe(a brokerapi.Assignment, node string) (brokerapi.Assignment, bool) {
+	a, changed := Lose(a, node)
+	if changed && a.Replication != nil { // Lose has copied it
+		a.Replication.Abandoned = with(a.Replication.Abandoned, node)
+	}
+	return a, changed
+}
+
+// Merge combines the assignment in a catalog restored from a backup with the one that a broker saw
+// before the restore. The later generation wins, then the later replica set. A loss applies only to
+// the copy that it concerns: a member that was lost earlier may have been rebuilt.
+//
+// The replicas must elect the leader in seen. For any other assignment, see [Supersedes].
+func Merge(stored, seen brokerapi.Assignment) brokerapi.Assignment {
+	a, other := stored, seen
+	if seen.Compare(stored) > 0 { // it comes from a catalog, so its plan is the later one too
+		a, other = seen, stored
+	}
+	a, _ = a.Merge(other)
+	return a
+}

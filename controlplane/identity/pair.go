@@ -3,6 +3,7 @@
 package identity
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"margay.dev/internal/durable"
+	"margay.dev/internal/userinput"
 )
 
 // pair is a certificate and its key. The key is ECDSA P-256: the one modern kind that every TLS library accepts.
@@ -163,4 +165,19 @@ const caNamePrefix = "margay CA of "
 // nothing, so use it only to refuse certificates.
 func FromGeneratedCA(cert *x509.Certificate) bool {
 	return strings.HasPrefix(cert.Issuer.CommonName, caNamePrefix)
+}
+
+// ReadPEM reads a certificate or key file with [userinput.ReadText8Bit]. It also accepts any line
+// ending and indentation.
+func ReadPEM(path string) ([]byte, error) {
+	b, err := userinput.ReadText8Bit(path)
+	if err != nil {
+		return nil, err
+	}
+	var text []byte
+	for line := range bytes.FieldsFuncSeq(b, func(r rune) bool { return r == '\r' || r == '\n' }) {
+		line = bytes.TrimPrefix(bytes.TrimSpace(line), []byte("\ufeff")) // each of several joined files may have one
+		text = append(append(text, bytes.TrimSpace(line)...), '\n')
+	}
+	return text, nil
 }

@@ -20,6 +20,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/manifest"
+	"margay.dev/kafka"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -171,4 +172,19 @@ func (d *Dialer) dial(ctx context.Context, address string) (session.Conn, error)
 		_ = overQUIC.Close(0, "") // it was never used
 	}
 	return overTCP, nil
+}
+
+// OpenKafkaGroups implements [api.DataPlane].
+func (d *Dialer) OpenKafkaGroups(b api.Brokers) api.KafkaGroups {
+	var up, down []string
+	for _, n := range b.Nodes {
+		if n.State == control.NodeDown { // it may only have missed a heartbeat
+			down = append(down, n.Address)
+		} else {
+			up = append(up, n.Address)
+		}
+	}
+	return kafka.NewOperator(append(up, down...), b.Token, func(ctx context.Context, address string) (session.Conn, error) {
+		return d.dial(ctx, cmp.Or(d.Address, address))
+	})
 }

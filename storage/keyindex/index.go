@@ -1,9 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package keyindex maps each key of a shard to the position of its newest record. The index is
+// built from committed batches, held in memory, and saved as a snapshot file in the shard's
+// directory. It can always be rebuilt from the log.
+//
+// This package is not an API: it changes freely between releases.
 package keyindex
 
 import (
+	"math/bits"
+	"strings"
 	"sync"
+
+	"github.com/tidwall/btree"
 )
 
 // Index is the ordered index of a shard's keys. It supports one writer and many concurrent readers.
@@ -143,4 +152,178 @@ func (x *Index) remove(it *item) {
 		tree(x.due).Delete(it)
 	}
 	x.count(it, -1)
+}
+
+// Entry locates the newest record of a key.
+type Entry struct {
+	Offset   uint64 // unchanged by compaction; the key's version is Offset+1
+	Sequence uint64 // sequence of the batch that holds it now
+	Until    int64  // Unix microseconds at which it expires, 0 = never
+	Size     uint32 // its share of the stored bytes of its batch
+	Carried  bool   // relocated by compaction, so it must be found by Sequence
+}
+
+// replaces reports whether e supersedes old. The higher offset wins, and then the higher sequence.
+func (e Entry) replaces(old Entry) bool {
+	return e.Offset > old.Offset || e.Offset == old.Offset && e.Sequence > old.Sequence
+}
+
+// item is what the trees and the table point at. It is 48 bytes, a size class of the allocator: one field more costs 16
+// bytes for each key.
+type item struct {
+	key string
+	Entry
+}
+
+func byKey(a, b *item) bool { return a.key < b.key }
+
+// byDue orders items by expiry time, then by key.
+func byDue(a, b *item) bool {
+	return a.Until < b.Until || a.Until == b.Until && a.key < b.key
+}
+
+// degree of the trees: nodes of 31 to 63 items, which costs least memory for each key and is nowhere slower.
+const degree = 32
+
+// bareTree is a [btree.BTreeG] without its methods, for use in fields. The compiler generates those
+// methods again in every package that can reach such a field, which slows down each build.
+type bareTree[T any] btree.BTreeG[T]
+
+func newTree[T any](less func(a, b T) bool) *bareTree[T] {
+	return (*bareTree[T])(btree.NewBTreeGOptions(less, btree.Options{NoLocks: true, Degree: degree}))
+}
+
+// tree returns t with its methods. It is no method, because its result would then be reachable.
+func tree[T any](t *bareTree[T]) *btree.BTreeG[T] { return (*btree.BTreeG[T])(t) }
+
+// The index uses this much memory, in bytes:
+//
+//	per key    its length, rounded up by the allocator
+//	           + 48 for its item
+//	           + 16 for its pointer in a tree node that is at least half full
+//	           + 16 for the expiry tree, if it expires
+//	           + 32 for the tree by offset, if compaction has relocated its record
+//	per cell   12, with 1.25 to 1.6 cells per key
+//	once       4 KiB
+//
+// That is 79 to 131 bytes in addition to the key. While a snapshot is open, changed entries are
+// copied, which can double the total. TestReportedMemoryIsAccurate checks these figures.
+const (
+	itemBytes  = 48
+	orderBytes = 16
+	baseBytes  = 4 << 10
+
+	relocatedBytes = 32
+)
+
+// Bytes returns the index's memory use, accurate to about 15 percent.
+func (x *Index) Bytes() int64 {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return baseBytes + x.keyBytes + int64(x.items.cells)*cellBytes +
+		int64(x.items.count)*(itemBytes+orderBytes) + int64(tree(x.due).Len())*orderBytes +
+		int64(tree(x.relocated.byOffset).Len())*relocatedBytes
+}
+
+// KeyBytes returns the part of [Index.Bytes] that the keys themselves take. Unlike that, it is the same in every run.
+func (x *Index) KeyBytes() int64 {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return x.keyBytes
+}
+
+// allocated estimates the allocator's size class for n bytes. Classes are about an eighth of a
+// power of two apart.
+func allocated(n int) int64 {
+	step := max(8, 1<<max(0, bits.Len(uint(n))-4))
+	return int64((n + step - 1) / step * step)
+}
+
+// Ascend calls f for each key with the prefix, in byte order, until f returns false. If hasAfter is
+// set, it starts after the given key. Ascend blocks the writer, so f must be quick and must not
+// call the index. Read large ranges in pages.
+func (x *Index) Ascend(prefix, after string, hasAfter bool, f func(key string, e Entry) bool) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	from := prefix
+	if hasAfter && after >= prefix {
+		from = after
+	}
+	tree(x.ordered).Ascend(&item{key: from}, func(it *item) bool {
+		if hasAfter { // only the first key can be equal, and comparing the others costs cache misses
+			if hasAfter = false; it.key == after {
+				return true
+			}
+		}
+		return strings.HasPrefix(it.key, prefix) && f(it.key, it.Entry)
+	})
+}
+
+// Due calls f for up to limit entries that have expired at now, earliest first, until f returns
+// false. It does not remove them. f has the same restrictions as in [Index.Ascend].
+func (x *Index) Due(now int64, limit int, f func(key string, e Entry) bool) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	tree(x.due).Scan(func(it *item) bool {
+		if it.Until > now || limit <= 0 {
+			return false
+		}
+		limit--
+		return f(it.key, it.Entry)
+	})
+}
+
+// NextDue returns the earliest expiry time, or 0 if no entry expires.
+func (x *Index) NextDue() int64 {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	if it, ok := tree(x.due).Min(); ok {
+		return it.Until
+	}
+	return 0
+}
+
+// Sweep removes, a page at a time, the entries whose records retention has deleted.
+type Sweep struct {
+	x        *Index
+	sequence uint64
+	offset   uint64
+	after    string
+	begun    bool
+}
+
+// SweepBelow starts a sweep for a log that now begins at sequence and offset. A relocated record is
+// judged by its sequence, not its offset.
+func (x *Index) SweepBelow(sequence, offset uint64) *Sweep {
+	return &Sweep{x: x, sequence: sequence, offset: offset}
+}
+
+// Next examines up to limit keys and returns how many it removed. more is false after the last key.
+// An entry set during the sweep is removed only if its record was deleted too.
+func (s *Sweep) Next(limit int) (removed int, more bool) {
+	x := s.x
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	var gone []*item
+	looked := 0
+	tree(x.ordered).Ascend(&item{key: s.after}, func(it *item) bool {
+		if s.begun && it.key == s.after {
+			return true
+		}
+		if looked == limit {
+			more = true
+			return false
+		}
+		looked++
+		s.after = it.key
+		if it.Sequence < s.sequence || !it.Carried && it.Offset < s.offset {
+			gone = append(gone, it)
+		}
+		return true
+	})
+	s.begun = s.begun || looked > 0
+	for _, it := range gone {
+		x.remove(it)
+	}
+	return len(gone), more
 }

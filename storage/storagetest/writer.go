@@ -101,3 +101,28 @@ func (w *Writer) Checkpoint(parts, size int) []batch.Batch {
 
 // Back rewinds the writer to before b, as a leader does after a refused append.
 func (w *Writer) Back(b batch.Batch) { w.Sequence, w.Offset = b.Sequence(), b.BaseOffset() }
+
+// Checkpointer stands in for a shard's state in a repair. Its checkpoint holds only the log's start.
+type Checkpointer struct {
+	Replayed []uint64 // sequences
+	start    batch.LogStart
+}
+
+// Replay notes a batch.
+func (c *Checkpointer) Replay(b batch.Batch) error {
+	c.Replayed = append(c.Replayed, b.Sequence())
+	entries, err := b.Entries()
+	for _, e := range entries {
+		if start, ok := e.(batch.LogStart); ok {
+			c.start = start
+		}
+	}
+	return err
+}
+
+// Checkpoint returns a checkpoint of one batch.
+func (c *Checkpointer) Checkpoint(first batch.Assigned) []batch.Batch {
+	batches := batch.BuildCheckpoint(c.start)
+	batches[0].Assign(first)
+	return batches
+}

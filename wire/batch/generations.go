@@ -2,6 +2,8 @@
 
 package batch
 
+import "cmp"
+
 // Generations lists where each generation (leader epoch) of the shard began, oldest first. Replicas
 // use it to find where their logs diverge, and readers to detect that records they have read were
 // truncated.
@@ -66,4 +68,62 @@ func parseGenerations(c *cursor) Generations {
 		e.Table[row-1].Lossy, last = true, row
 	}
 	return e
+}
+
+// Opening is the first entry that a leader writes in its generation. Lossy means that the leader
+// may lack committed batches. Its history then continues at LossySequence and LossyOffset.
+type Opening struct {
+	Generation    uint64
+	Leader        string   // node
+	Replicas      []string // nodes, the leader among them
+	Lossy         bool
+	LossySequence uint64 // 0 unless Lossy
+	LossyOffset   uint64 // 0 unless Lossy
+}
+
+// Type returns TypeOpening.
+func (Opening) Type() EntryType { return TypeOpening }
+
+// AppendTo appends the entry's bytes.
+func (e Opening) AppendTo(dst []byte) []byte {
+	dst = appendUvarint(dst, e.Generation)
+	dst = appendString(dst, e.Leader)
+	dst = appendUvarint(dst, uint64(len(e.Replicas)))
+	for _, r := range e.Replicas {
+		dst = appendString(dst, r)
+	}
+	if !e.Lossy {
+		return append(dst, 0)
+	}
+	dst = append(dst, 1)
+	dst = appendUvarint(dst, e.LossySequence)
+	return appendUvarint(dst, e.LossyOffset)
+}
+
+func parseOpening(c *cursor) Opening {
+	e := Opening{Generation: c.uvarint(), Leader: c.str()}
+	for n := c.length(); n > 0 && c.err == nil; n-- {
+		e.Replicas = append(e.Replicas, c.str())
+	}
+	if e.Lossy = c.bool(); e.Lossy {
+		e.LossySequence = c.uvarint()
+		e.LossyOffset = c.uvarint()
+	}
+	return e
+}
+
+// Position is the end of a log: the generation of its last batch and the sequence after that batch.
+// Of two logs of one shard, the one with the greater position holds every committed batch that the
+// other holds.
+type Position struct {
+	Generation uint64
+	Length     uint64
+}
+
+// Compare orders by generation first: a short log of a newer generation is ahead of a long one of an older.
+func (p Position) Compare(q Position) int {
+	if c := cmp.Compare(p.Generation, q.Generation); c != 0 {
+		return c
+	}
+	return cmp.Compare(p.Length, q.Length)
 }

@@ -3,12 +3,14 @@
 package session
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"time"
 
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // ErrLaneFull means that [Lane.Send] would exceed [Config.OutboundBytes], because the peer reads
@@ -123,5 +125,35 @@ func (l *Lane) ReadSupported() (wire.Header, error) {
 		if err := l.Refuse(h, unsupported); err != nil {
 			return h, err
 		}
+	}
+}
+
+const laneLimitInterval = 100 * time.Millisecond
+
+type laneLimitKey struct{}
+
+// OnLaneLimit returns a context with which [Conn.OpenLane] calls relieve while it waits at the peer's lane
+// limit: at once, and then every 100 ms. relieve can close other lanes, and must not block.
+func OnLaneLimit(ctx context.Context, relieve func()) context.Context {
+	return context.WithValue(ctx, laneLimitKey{}, relieve)
+}
+
+// reportLaneLimit calls the function of [OnLaneLimit] until stop is called.
+func reportLaneLimit(ctx context.Context) (stop func()) {
+	relieve, ok := ctx.Value(laneLimitKey{}).(func())
+	if !ok {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var reporter sync.WaitGroup
+	reporter.Go(func() {
+		for ctx.Err() == nil {
+			relieve()
+			wait.Sleep(ctx, laneLimitInterval)
+		}
+	})
+	return func() {
+		cancel()
+		reporter.Wait()
 	}
 }

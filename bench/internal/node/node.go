@@ -7,6 +7,7 @@ package node
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/load"
 	"margay.dev/cluster/load/margay"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -183,4 +185,45 @@ func samples(r io.Reader) (map[string]float64, error) {
 		}
 	}
 	return all, lines.Err()
+}
+
+// Put runs a put workload on an existing cache. If ttl is zero, the keys do not expire.
+func (n *Node) Put(ctx context.Context, transport, cache string, spec load.Spec, ttl time.Duration) (*load.Result, error) {
+	spec.Workload = load.Put
+	spec.Fill()
+	where := n.Load(transport)
+	where.Stream, where.TTL = cache, ttl
+	sys, err := margay.OpenCache(ctx, where, &spec)
+	if err != nil {
+		return nil, err
+	}
+	return run(ctx, load.Keyed(sys), spec)
+}
+
+// Publish runs a publishing workload on an existing stream.
+func (n *Node) Publish(ctx context.Context, transport, stream string, spec load.Spec) (*load.Result, error) {
+	spec.Fill()
+	where := n.Load(transport)
+	where.Stream = stream
+	sys, err := margay.Open(ctx, where)
+	if err != nil {
+		return nil, err
+	}
+	return run(ctx, sys, spec)
+}
+
+// run closes sys, and returns an error unless every request was sent and succeeded.
+func run(ctx context.Context, sys load.System, spec load.Spec) (*load.Result, error) {
+	r, err := load.Run(ctx, sys, spec, load.Options{})
+	switch err = errors.Join(err, sys.Close()); {
+	case err != nil:
+		return nil, err
+	case r.Interrupted:
+		return nil, context.Cause(ctx)
+	case r.Errors > 0 || r.Missing > 0:
+		return nil, fmt.Errorf("%d requests failed, %d got no response: %s", r.Errors, r.Missing, r.FirstError)
+	case r.Unsent > 0:
+		return nil, fmt.Errorf("%d requests were not sent in time: this machine does not sustain %.0f a second", r.Unsent, spec.Rate)
+	}
+	return r, nil
 }

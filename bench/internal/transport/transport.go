@@ -161,3 +161,73 @@ func (k Kind) String() string {
 	}
 	return "TLS"
 }
+
+type quicListener struct {
+	l *quic.Listener
+	t *quic.Transport
+}
+
+func (q quicListener) Accept(ctx context.Context) (Conn, error) {
+	c, err := q.l.Accept(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return quicConn{c, func() error { return nil }}, nil
+}
+
+func (q quicListener) Addr() string { return q.l.Addr().String() }
+
+func (q quicListener) Close() error { return errors.Join(q.l.Close(), q.t.Close(), q.t.Conn.Close()) }
+
+type quicConn struct {
+	c       *quic.Conn
+	release func() error
+}
+
+func (q quicConn) OpenStream(ctx context.Context) (Stream, error) {
+	s, err := q.c.OpenStreamSync(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return quicStream{s}, nil
+}
+
+func (q quicConn) AcceptStream(ctx context.Context) (Stream, error) {
+	s, err := q.c.AcceptStream(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return quicStream{s}, nil
+}
+
+func (q quicConn) Single() bool { return false }
+
+func (q quicConn) Close() error { return errors.Join(q.c.CloseWithError(0, ""), q.release()) }
+
+type quicStream struct{ *quic.Stream }
+
+func (q quicStream) CloseWrite() error { return q.Close() }
+
+type tlsListener struct{ l net.Listener }
+
+func (t tlsListener) Accept(context.Context) (Conn, error) {
+	c, err := t.l.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return tlsConn{c.(*tls.Conn)}, nil
+}
+
+func (t tlsListener) Addr() string { return t.l.Addr().String() }
+
+func (t tlsListener) Close() error { return t.l.Close() }
+
+type tlsConn struct{ *tls.Conn }
+
+func (t tlsConn) OpenStream(context.Context) (Stream, error) { return t.Conn, nil }
+
+func (t tlsConn) AcceptStream(ctx context.Context) (Stream, error) {
+	return t.Conn, t.HandshakeContext(ctx)
+}
+
+func (t tlsConn) Single() bool { return true }

@@ -6,7 +6,10 @@ package hosttest
 
 import (
 	"context"
+	"encoding/hex"
 	"log/slog"
+	"os"
+	"path"
 	"strings"
 	"sync"
 	"testing"
@@ -15,8 +18,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/reading/historypool"
 	"margay.dev/router"
 	"margay.dev/storage"
+	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
@@ -124,4 +129,44 @@ func Within(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	return ctx
+}
+
+// FillHistory occupies the host's history pool until free is called, or the test ends. It must run in a
+// synctest bubble, because it waits for the pool to stop replacing the permits of overdue jobs.
+func (r *Rig) FillHistory() (free func()) {
+	var jobs []*historypool.Job
+	for admitted := true; admitted; {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		job := r.Host.History().Blocking("filler", historypool.Reading, ctx.Done())
+		job.Wait()
+		jobs, admitted = append(jobs, job), ctx.Err() == nil
+		cancel()
+	}
+	free = func() {
+		for _, job := range jobs {
+			job.End()
+		}
+	}
+	r.T.Cleanup(free)
+	return free
+}
+
+// Install stops the host, and gives the log's first shard the batches of a file, which has one in hexadecimal
+// on each line. They must be one segment of generation 1. The shard must have been opened, but not written to.
+func (r *Rig) Install(id batch.LogID, file string) {
+	r.T.Helper()
+	r.Stop()
+	must := func(err error) {
+		if err != nil {
+			r.T.Fatalf("install %s: %v", file, err)
+		}
+	}
+	text, err := os.ReadFile(file)
+	must(err)
+	batches, err := hex.DecodeString(strings.ReplaceAll(string(text), "\n", ""))
+	must(err)
+	header := segment.Header{ID: id, Base: batch.Batch(batches).Sequence()}
+	dir := r.Dir.ShardDir(id, 0)
+	must(r.FS.MkdirAll(dir))
+	must(vfs.WriteFile(r.FS, path.Join(dir, segment.Name(header.Base)), append(header.Append(nil), batches...)))
 }

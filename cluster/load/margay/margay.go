@@ -20,6 +20,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/load"
 	"margay.dev/wire"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -274,5 +275,67 @@ func (s *System) Close() error {
 		return errors.Join(fmt.Errorf("could not delete the temporary %s %s", s.preset, s.name), err)
 	}
 	s.own = control.LogDocument{}
+	return nil
+}
+
+// Deduplicated is a stream whose publishers give each record a new dedup id.
+type Deduplicated struct{ *System }
+
+// OpenDeduplicated is like [Open]. A stream that it creates has the window [load.DedupWindow].
+func OpenDeduplicated(ctx context.Context, cfg Config) (Deduplicated, error) {
+	s, err := Open(ctx, cfg)
+	if err != nil || cfg.Stream != "" {
+		return Deduplicated{s}, err
+	}
+	patch := control.LogPatch{DedupWindow: new(control.Duration(load.DedupWindow))}
+	if _, err := s.api.Logs(s.preset).Update(ctx, s.own.Tenant, s.own.Namespace, s.own.Name, 0, patch); err != nil {
+		return Deduplicated{}, errors.Join(err, s.Close())
+	}
+	return Deduplicated{s}, nil
+}
+
+// Publisher is like [System.Publisher].
+func (s Deduplicated) Publisher(ctx context.Context, i int, done load.Done) (load.Publisher, error) {
+	p, err := s.shardPublisher(ctx, i, done)
+	if err != nil {
+		return nil, err
+	}
+	p.dedupID = func(n int) string { return load.DedupID(i, n) }
+	return p, nil
+}
+
+// The following checks keep a benchmark from deleting the data of a log that the user has named.
+
+func (s *System) inUse(reason string) error {
+	return code.New(code.Conflict, "%s %s is in use: %s; name an unused one, or none to get a temporary one", s.preset, s.name, reason)
+}
+
+// checkUnusedQueue returns an error if a named queue has or awaits messages of its own. The benchmark's group
+// would ack them, and other groups would get the benchmark's.
+func (s *System) checkUnusedQueue(ctx context.Context, c *client.Client) error {
+	if s.cfg.Stream == "" {
+		return nil
+	}
+	q := c.Queue(s.name)
+	groups, err := q.Groups(ctx)
+	if err != nil {
+		return err
+	}
+	if len(groups) > 0 {
+		return s.inUse(fmt.Sprintf("it has the group %s", groups[0].Name))
+	}
+	messages, err := q.Peek(ctx, 1)
+	if err != nil {
+		return err
+	}
+	if len(messages) > 0 {
+		return s.inUse("it holds messages, which the benchmark would ack")
+	}
+	for schedule, err := range q.Schedules(ctx, "") {
+		if err != nil {
+			return err
+		}
+		return s.inUse(fmt.Sprintf("it has the schedule %s", schedule.Name))
+	}
 	return nil
 }

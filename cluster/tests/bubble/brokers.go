@@ -4,8 +4,11 @@ package bubble
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"strings"
 	"time"
@@ -14,6 +17,7 @@ import (
 	"margay.dev/controlplane"
 	"margay.dev/node"
 	"margay.dev/storage/vfs/memfs"
+	"margay.dev/wire/session"
 )
 
 // StartBrokers starts a control plane, and the brokers b1, b2 and b3 on separate hosts and disks. It applies
@@ -66,3 +70,37 @@ func (b *Bubble) startCluster(size int, tune func(*controlplane.InstanceConfig),
 func (b *Bubble) peersOverQUIC() bool { return b.Seed%2 == 0 || trio.PeerTransport() == "quic" }
 
 func (n *Node) host() netip.Addr { return netip.MustParseAddrPort(n.cfg.Listen).Addr() }
+
+// replicate replaces the node with three brokers on the node's host and disk, so that kills and
+// power cuts hit all of them at once.
+func (n *Node) replicate() {
+	host := NodeAddress().Addr()
+	network := trio.Simulated(n.b.Network, n.b.Network.Dialer(host), host)
+	for _, at := range network.Brokers {
+		n.listeners = append(n.listeners, at.Client, at.Peer, at.HTTP)
+	}
+	n.run = trio.New(n.b.t, n.cfg, network).Run
+}
+
+// Dialer returns a dialer whose connections come from a host. Cuts, delays and rate limits apply to those
+// to the native ports of brokers, over either transport.
+func (n *Network) Dialer(from netip.Addr) node.Dialer { return brokerDialer{n, from} }
+
+// brokerDialer opens a broker's connections on the simulated network.
+type brokerDialer struct {
+	*Network
+	host netip.Addr
+}
+
+func (d brokerDialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	return d.dialFrom(ctx, d.host, network, address)
+}
+
+func (d brokerDialer) DialQUIC(ctx context.Context, address string, t *tls.Config, cfg session.Config) (session.Conn, error) {
+	socket := d.ClientSocket(d.host)
+	conn, err := session.DialQUIC(ctx, socket, address, t, cfg)
+	if err != nil {
+		return nil, errors.Join(err, socket.Close())
+	}
+	return conn, nil // the socket ends with the network
+}

@@ -5,6 +5,8 @@ package bubble
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,6 +23,7 @@ import (
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/control"
+	"margay.dev/wire/session"
 )
 
 // Where the node is.
@@ -253,4 +256,22 @@ func (n *Node) dial(ctx context.Context, at netip.Addr, opts ...client.Option) (
 		client.Internal.WithRand(n.b.Rand(fmt.Sprint("client", n.b.clients.Add(1)))), // two that drew alike would be one producer
 	}
 	return client.Internal.Connect(ctx, n.scheme+cmp.Or(n.seed, address), append(own, opts...)...)
+}
+
+// Context returns the node's addresses and credentials.
+func (n *Node) Context() control.Context { return n.info.Context }
+
+// Dial opens a QUIC connection to a broker, for tests that send their own frames. The connection is
+// not authenticated, and is closed when the test ends.
+func (n *Node) Dial(address string, cfg session.Config) session.Conn {
+	t, network := n.b.t, n.b.Network
+	t.Helper()
+	trust := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: NodeAddress().Addr().String()}
+	trust.RootCAs.AppendCertsFromPEM([]byte(n.info.Context.CA))
+	conn, err := session.DialQUIC(t.Context(), network.ClientSocket(network.NewHost()), address, trust, cfg)
+	if err != nil {
+		t.Fatalf("dial %s: %v", address, err)
+	}
+	t.Cleanup(func() { _ = conn.Close(0, "") })
+	return conn
 }

@@ -6,7 +6,7 @@ import "slices"
 
 // catalogRules are the rules for stale catalogs and for replaced data directories.
 func catalogRules() []mutation {
-	const names, coordinator = "router/names.go", "controlplane/internal/coordinator/"
+	const names, coordinator = "router/router.go", "controlplane/internal/coordinator/"
 	restored := by("cluster/tests/bubble", "TestRestoredDirectoryCountsAsWipedAfterAnyNumberOfStarts")
 	return slices.Concat(currentCatalogRules(), promiseAppendRules(), savedCatalogRules(), []mutation{
 		{
@@ -26,7 +26,7 @@ func catalogRules() []mutation {
 		},
 		{
 			name: "delete-writes-that-followed-the-deletion", why: "S11: a broker that was cut off has acknowledged them.",
-			file: "broker/internal/shards/leader/unvouched.go", old: "if s.cfg.Memory || s.catalog.Vouched() {", new: "if true {",
+			file: "broker/internal/shards/leader/write.go", old: "if s.cfg.Memory || s.catalog.Vouched() {", new: "if true {",
 			caught: by("broker/host", "TestDeletionKeepsOnlyWritesWithoutContact"),
 		},
 		{
@@ -65,7 +65,7 @@ func catalogRules() []mutation {
 		},
 		{
 			name: "promote-without-comparing-lost-copies", why: "A forced promotion loses no more than it must.",
-			file: coordinator + "remnants.go", old: "if end.Compare(furthest) > 0 {", new: "if end.Compare(furthest) > 1 {",
+			file: coordinator + "promote.go", old: "if end.Compare(furthest) > 0 {", new: "if end.Compare(furthest) > 1 {",
 			caught: by("cluster/tests/bubble", "TestForcedPromotionChoosesTheBestCopyOnDisk"),
 		},
 		{

@@ -44,13 +44,13 @@ func cleanupRules() []mutation {
 		{
 			name: "expire-records-of-unknown-origin",
 			why:  "Old native records without a TTL would be deleted.",
-			file: "broker/shard/origin.go", old: "c.DeletePolicy && c.ExpireUnknown", new: "c.DeletePolicy",
+			file: "broker/shard/cleanup.go", old: "c.DeletePolicy && c.ExpireUnknown", new: "c.DeletePolicy",
 			caught: by("broker/stream", "TestRecordsOfUnknownOriginExpireOnlyOnRequest"),
 		},
 		{
 			name: "expire-earlier-records-by-a-native-ttl",
 			why:  "A TTL for native puts would delete what Kafka clients wrote before it.",
-			file: "broker/shard/origin.go", old: "case c.Retention > 0 || c.CompactPolicy:", new: "case true:",
+			file: "broker/shard/cleanup.go", old: "case c.Retention > 0 || c.CompactPolicy:", new: "case true:",
 			caught: by("broker/stream", "TestTTLOfANativeCacheExpiresOnlyLaterRecordsOfKafka"),
 		},
 		{
@@ -68,7 +68,7 @@ func cleanupRules() []mutation {
 		{
 			name: "expire-native-records-of-a-topic",
 			why:  "A native record without a TTL would be taken for one of Kafka's.",
-			file: "broker/shard/origin.go", old: "case !p.FromKafka:", new: "case false:",
+			file: "broker/shard/cleanup.go", old: "case !p.FromKafka:", new: "case false:",
 			caught: by("broker/stream", "TestRetentionSparesNativeRecords"),
 		},
 		{

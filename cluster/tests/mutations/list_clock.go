@@ -54,7 +54,7 @@ func clockRules() []mutation {
 		},
 		{
 			name: "forget-a-hold-at-a-restart", why: "F12: nothing would correct what was stamped before the crash.",
-			file: "broker/internal/shards/leader/time_unconfirmed.go", old: "From(s.Ref); noted {", new: "From(s.Ref); noted && false {",
+			file: "broker/internal/shards/leader/time.go", old: "From(s.Ref); noted {", new: "From(s.Ref); noted && false {",
 			caught: by("broker/host", "TestRecordsStampedByAHeldTimeKeepTheirAgeLimit"),
 		},
 		{

@@ -56,7 +56,7 @@ func controlPlaneRules() []mutation {
 		},
 		{
 			name: "depose-a-silent-leader", why: "An outage of the control plane must not cause elections.",
-			file: "controlplane/election/due.go", old: " || !majority(r, v.Live) {", new: " {", caught: due,
+			file: "controlplane/election/election.go", old: " || !majority(r, v.Live) {", new: " {", caught: due,
 		},
 		{
 			name: "trust-a-wiped-broker", why: "S2: an empty disk is not a copy.",
@@ -112,4 +112,90 @@ func controlPlaneRules() []mutation {
 			caught: by("controlplane/internal/boltdb", "TestDamageIsReported"),
 		},
 	}...)
+}
+
+// providerRules are the rules for the tokens of providers.
+func providerRules() []mutation {
+	const (
+		plane    = "controlplane"
+		audience = plane + "/internal/sso/audience.go"
+	)
+	return []mutation{
+		{
+			name: "provider-ignores-the-audience", why: "A token for another service would log in.",
+			file: audience, old: "case !c.has(claim, p.Audience):", new: "case false:",
+			caught: by(plane, "TestTokensOfCommonProviders"),
+		},
+		{
+			name: "provider-takes-every-token-for-an-access-token", why: "Another client could log in with its user's ID token.",
+			file: audience, old: "case !c.isAccessToken(headerType):", new: "case false:",
+			caught: by(plane, "TestTokensOfCommonProviders"),
+		},
+		{
+			name: "provider-audience-claim-overrides-aud", why: "A client's token for another service would log in.",
+			file: audience, old: "if len(c.values(claim)) == 0 {", new: `if len(c.values(claim)) == 0 || c.has(p.AudienceClaim, p.Audience) {`,
+			caught: by(plane, "TestAudienceClaimAdmitsOnlyTokensWithoutAnAudience"),
+		},
+		{
+			name: "provider-splits-every-claim", why: `The group "former admins" would get the role of "admins".`,
+			file: plane + "/internal/sso/claims.go", old: `name != "scope" && name != "scp" || `, new: "",
+			caught: by(plane, "TestOnlyScopesAreSplitAtSpaces"),
+		},
+		{
+			name: "provider-is-guessed", why: "A client could land in the wrong tenant.",
+			file: plane + "/internal/sso/sso.go", old: "case len(ofAudience) == 1:", new: "case len(ofAudience) > 0:",
+			caught: by(plane, "TestIssuerSelectsItsOnlyProvider"),
+		},
+	}
+}
+
+// stuckRules decide which consumers are marked as stuck, and who sees a history or a listing.
+func stuckRules() []mutation {
+	return []mutation{
+		{
+			name: "stuck-while-only-delayed",
+			why:  "A queue whose messages are not due would look like an incident.",
+			file: "controlplane/internal/history/stuck_group.go",
+			old:  "!counting && r.Lag > r.Delayed",
+			new:  "!counting && r.Lag > 0",
+
+			caught: by("controlplane/internal/history", "TestStuckGroupsAndSubscriptions"),
+		},
+		{
+			name: "stuck-failures-count-as-progress",
+			why:  "A group whose every attempt fails would look healthy.",
+			file: "controlplane/internal/history/stuck_group.go",
+			old:  "g.finished += r.Done + r.DeadTotal",
+			new:  "g.finished += r.Done + r.DeadTotal + r.Failed",
+
+			caught: by("controlplane/internal/history", "TestStuckGroupsAndSubscriptions"),
+		},
+		{
+			name: "stuck-history-without-a-grant",
+			why:  "A key that may only publish would see a log's sizes and rates.",
+			file: "controlplane/api/overview.go",
+			old:  "if in.History > 0 && l.Usage != nil {",
+			new:  "if in.History > 0 {",
+
+			caught: by("cluster/tests/tenants", "TestUsageFollowsGrants"),
+		},
+		{
+			name: "listing-ignores-a-narrow-grant",
+			why:  "A key for one log would see all logs of its namespace.",
+			file: "controlplane/api/log_query.go",
+			old:  ` || !f.granted(everyLog) {`,
+			new:  ` || everyLog == "" {`,
+
+			caught: by("controlplane", "TestLogSearchAgreesWithTheGrants"),
+		},
+		{
+			name: "listing-shares-a-ranking-between-grants",
+			why:  "A later page would show the logs of the caller that requested the first page.",
+			file: "controlplane/api/rankings.go",
+			old:  `claimsOf(ctx).Grants, query)`,
+			new:  `"", query)`,
+
+			caught: by("controlplane", "TestOnlyLaterPagesReuseARanking"),
+		},
+	}
 }

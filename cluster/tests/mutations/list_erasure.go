@@ -62,13 +62,13 @@ func erasureRules() []mutation {
 		{
 			name: "erase-no-snapshot-of-the-keys",
 			why:  "A stale snapshot would keep the deleted keys.",
-			file: "storage/keyindex/stale.go", old: "case err != nil || m.Sequence < start:", new: "case err != nil && m.Sequence < start:",
+			file: "storage/keyindex/file.go", old: "case err != nil || m.Sequence < start:", new: "case err != nil && m.Sequence < start:",
 			caught: by(bubble, "TestSnapshotOfTheKeysIsErased"),
 		},
 		{
 			name: "erase-without-the-word-of-every-broker",
 			why:  "A broker that is down, behind or of an earlier release would count as erased.",
-			file: "controlplane/api/compact.go", old: `if erased.Pending != "" {`, new: "if false {",
+			file: "controlplane/api/dataplane.go", old: `if erased.Pending != "" {`, new: "if false {",
 			caught: by(bubble, "TestCompactNamesABrokerThatIsDown"),
 		},
 		{

@@ -97,7 +97,7 @@ func forkRules() []mutation {
 		{
 			name: "move-a-fork",
 			why:  "Q20: a message would have another dedup id after a restart.",
-			file: "broker/shard/fork.go",
+			file: "broker/shard/generations.go",
 			old:  "seq.fork.stored == 0 && seq.fork.due",
 			new:  "seq.fork.due",
 

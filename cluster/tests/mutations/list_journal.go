@@ -133,7 +133,7 @@ func journalRules() []mutation {
 		},
 		{
 			name: "journal-is-not-voided-by-a-removal", why: "A replay would write the old history into the new copy.",
-			file: "storage/remove_shard.go",
+			file: "storage/remove.go",
 			old:  "d.journal.void(key); err != nil",
 			new:  "error(nil); err != nil",
 

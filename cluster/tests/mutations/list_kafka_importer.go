@@ -42,13 +42,13 @@ func importerRules() []mutation {
 		{
 			name: "conditional-commit-ignores-the-version",
 			why:  "An importer's delayed commit would overwrite the offsets of a group that has moved.",
-			file: "kafka/internal/coordinator/version.go", old: "return version == a.version() && ", new: "return ",
+			file: "kafka/internal/coordinator/requests.go", old: "return version == a.version() && ", new: "return ",
 			caught: by("kafka/internal/coordinator", "TestConditionalCommit"),
 		},
 		{
 			name: "conditional-commit-overlooks-a-commit-of-the-same-step",
 			why:  "Of two commits that arrive together, the importer's would overwrite the group's own.",
-			file: "kafka/internal/coordinator/version.go", old: " && len(a.changed) == 0", new: "",
+			file: "kafka/internal/coordinator/requests.go", old: " && len(a.changed) == 0", new: "",
 			caught: by("kafka/internal/coordinator", "TestConditionalCommit"),
 		},
 		{

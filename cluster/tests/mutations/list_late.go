@@ -8,7 +8,7 @@ func lateRequestRules() []mutation {
 		{
 			name: "pass-a-batch-that-is-not-passable",
 			why:  "R18: a named producer's next process may give the sequence to another record.",
-			file: "broker/shard/passes.go",
+			file: "broker/shard/producers.go",
 			old:  "!p.Passable || id == 0",
 			new:  "id == 0",
 
@@ -17,7 +17,7 @@ func lateRequestRules() []mutation {
 		{
 			name: "begin-a-producer-after-a-passed-batch",
 			why:  "R26: a late attempt of that batch would be stored once the producer is evicted.",
-			file: "broker/shard/passes.go",
+			file: "broker/shard/producers.go",
 			old:  "|| p.Previous == 0 {",
 			new:  "|| true {",
 
@@ -35,7 +35,7 @@ func lateRequestRules() []mutation {
 		{
 			name: "pass-with-weak-acks",
 			why:  "R26: a failover could lose the successor that keeps a late copy out.",
-			file: "broker/shard/passes.go",
+			file: "broker/shard/producers.go",
 			old:  "t.cfg.replicated() && t.cfg.Rule < AckQuorum",
 			new:  "false",
 
@@ -44,7 +44,7 @@ func lateRequestRules() []mutation {
 		{
 			name: "pass-beyond-the-passed-batch",
 			why:  "S5: the batches in between may be sent again.",
-			file: "broker/shard/passes.go",
+			file: "broker/shard/producers.go",
 			old:  "ok && p.Previous <= passed",
 			new:  "ok && passed > 0",
 
@@ -161,7 +161,7 @@ func lateRequestRules() []mutation {
 		{
 			name: "ask-for-no-fence-after-a-conflict",
 			why:  "R26: the first attempt would take the lock.",
-			file: "client/internal/order/fence.go",
+			file: "client/internal/order/response.go",
 			old:  "case it.unfenced == nil && dependsOnState(err):",
 			new:  "case false:",
 

@@ -7,7 +7,7 @@ package main
 func simulatorRules() []mutation {
 	const (
 		sim   = "cluster/tests/sim"
-		names = "router/names.go"
+		names = "router/router.go"
 	)
 	return []mutation{
 		{

@@ -324,7 +324,7 @@ func skipRules() []mutation {
 		{
 			name: "standby-follows-an-old-primary",
 			why:  "The standby would run a format version that this release only reads.",
-			file: "transfer/standby/check_primary.go",
+			file: "transfer/standby/primary.go",
 			old:  "version < control.FormatMinimum",
 			new:  "version < control.FormatBase",
 

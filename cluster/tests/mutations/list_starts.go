@@ -116,7 +116,7 @@ func startRules() []mutation {
 		{
 			name: "go-start-outlives-its-reader",
 			why:  "Q2: a crash would take the attempt of a job that no handler was about to take.",
-			file: "client/internal/prefetch/sweep.go",
+			file: "client/internal/prefetch/prefetch.go",
 			old:  "\tat = sooner(at, b.releaseUnwanted(now))\n",
 			new:  "",
 

@@ -79,7 +79,7 @@ func switchRules() []mutation {
 		{
 			name: "switch-from-another-history",
 			why:  "A wrong context would mark the standby as diverged.",
-			file: "transfer/standby/check_primary.go",
+			file: "transfer/standby/primary.go",
 			old:  "head.RestoredVersion != held.RestoredVersion",
 			new:  "false",
 
@@ -106,7 +106,7 @@ func switchRules() []mutation {
 		{
 			name: "age-a-report-that-others-refresh",
 			why:  "A healthy standby would seem far behind on other instances.",
-			file: "controlplane/internal/coordinator/heard_standbys.go",
+			file: "controlplane/internal/coordinator/standbys.go",
 			old:  "return row.Spec, storedOverdue",
 			new:  "return row.Spec, heardOverdue",
 

@@ -57,7 +57,7 @@ func throttleDeliveryRules() []mutation {
 		{
 			name: "throttle-keeps-a-handler-for-a-silent-broker",
 			why:  "One broker would stop the jobs of all shards.",
-			file: "client/internal/prefetch/sweep.go",
+			file: "client/internal/prefetch/prefetch.go",
 			old:  "\tat = sooner(at, b.endLateTurn(now))\n",
 			new:  "",
 
@@ -143,7 +143,7 @@ func throttleSlotRules() []mutation {
 		{
 			name: "throttle-forgets-long-jobs-above-its-limit",
 			why:  "Q25: a new leader would trust a limit that long jobs still exceed.",
-			file: "broker/group/throttle_excess.go",
+			file: "broker/group/throttle_slots.go",
 			old:  "return slots > 0 &&",
 			new:  "return slots < 0 &&",
 
@@ -152,7 +152,7 @@ func throttleSlotRules() []mutation {
 		{
 			name: "overdue-priorities-follow-a-cycle",
 			why:  "Keys that take turns would each get only one priority.",
-			file: "broker/group/priority.go",
+			file: "broker/group/backlog.go",
 			old:  "goldenStep = 0x9e3779b97f4a7c15",
 			new:  "goldenStep = 3 << 61",
 

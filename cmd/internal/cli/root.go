@@ -10,13 +10,16 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/broker"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/family"
+	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -156,4 +159,86 @@ func (a *app) start(cmd *cobra.Command, _ []string) error {
 	}
 	a.started = true
 	return checkPlatform(cmd, runtime.GOOS, strconv.IntSize)
+}
+
+// serverCommands, with their subcommands, run a node or write its files. They rely on POSIX file
+// semantics and on memory budgets that exceed a 32-bit int.
+var serverCommands = []string{
+	"margay serve", "margay broker", "margay controlplane", "margay cluster", "margay demo",
+	"margay cert", "margay backup", "margay restore", "margay log repair", "margay bench storage",
+	"margay standby",
+}
+
+// remoteCommands are subcommands of those that only call a server.
+var remoteCommands = []string{"margay standby list", "margay standby forget"}
+
+// checkPlatform refuses a server command on a system that supports only clients.
+func checkPlatform(cmd *cobra.Command, system string, bits int) error {
+	if system != "windows" && bits == 64 || slices.Contains(remoteCommands, cmd.CommandPath()) {
+		return nil
+	}
+	for c := cmd; c != nil; c = c.Parent() {
+		if slices.Contains(serverCommands, c.CommandPath()) {
+			return exit.Misuse("`%s` needs 64-bit Linux or macOS; this build runs only client commands",
+				cmd.CommandPath())
+		}
+	}
+	return nil
+}
+
+func (a *app) versionCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "version",
+		Short: "Print version and build information",
+		Example: `  margay version
+  margay version --output json`,
+		Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error { return a.printVersion() },
+	}
+}
+
+// addVersionFlag makes `margay --version` the same as `margay version`. Cobra's own flag would ignore --output.
+func (a *app) addVersionFlag(root *cobra.Command) {
+	wanted := root.Flags().Bool("version", false, "print version and build information")
+	run := root.RunE
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if *wanted && len(args) == 0 {
+			return a.printVersion()
+		}
+		return run(cmd, args)
+	}
+}
+
+func (a *app) printVersion() error {
+	v := a.Process.Build()
+	v.TimeZones = broker.ZoneRelease()
+	switch a.Format() {
+	case output.JSON:
+		return a.JSON(v)
+	case output.Raw:
+		return a.Raw([]byte(v.Version))
+	case output.Text: // handled below
+	}
+	commit := ""
+	if v.Commit != "" {
+		commit = " " + v.Commit
+		if v.Modified {
+			commit += "+changes"
+		}
+	}
+	return a.Line("margay %s%s (%s, %s)", v.Version, commit, v.Go, v.Platform)
+}
+
+// completeOnlyPlainText makes a command and its subcommands offer no argument that means more to a shell than its
+// text. Other users choose keys and names, and bash expands what it is offered, so it would run $(...).
+func completeOnlyPlainText(cmd *cobra.Command) {
+	if complete := cmd.ValidArgsFunction; complete != nil {
+		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+			names, directive := complete(cmd, args, word)
+			return slices.DeleteFunc(names, func(name string) bool { return human.Pasted(name) != name }), directive
+		}
+	}
+	for _, sub := range cmd.Commands() {
+		completeOnlyPlainText(sub)
+	}
 }

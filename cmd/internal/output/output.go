@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"text/tabwriter"
+	"time"
 
 	"margay.dev/cmd/internal/exit"
 )
@@ -165,5 +166,89 @@ func (p *Printer) Fail(r exit.Report) {
 	}
 	if r.Do != "" {
 		p.printErr("%s %s", p.paintErr(dim, "   do:"), r.Do)
+	}
+}
+
+const (
+	red   = "31"
+	green = "32"
+	bold  = "1"
+	dim   = "2"
+)
+
+func (p *Printer) paint(on bool, style, s string) string {
+	if !on {
+		return s
+	}
+	return p.mark + "\x1b[" + style + "m" + s + p.mark + "\x1b[0m"
+}
+
+func (p *Printer) paintErr(style, s string) string {
+	return p.paint(p.streams.Color && p.streams.ErrTerminal, style, s)
+}
+
+func (p *Printer) paintOut(style, s string) string {
+	return p.paint(p.streams.Color && p.streams.OutTerminal, style, s)
+}
+
+// Bold emphasizes s. Like the other styles, it returns s unchanged unless colors are shown. The
+// result is only for the text methods of this printer.
+func (p *Printer) Bold(s string) string { return p.paintOut(bold, s) }
+
+// Dim styles secondary information.
+func (p *Printer) Dim(s string) string { return p.paintOut(dim, s) }
+
+// Good styles a success.
+func (p *Printer) Good(s string) string { return p.paintOut(green, s) }
+
+// Bad styles a failure.
+func (p *Printer) Bad(s string) string { return p.paintOut(red, s) }
+
+const (
+	progressAfter = time.Second // short work shows nothing
+	progressEvery = 250 * time.Millisecond
+)
+
+// Progress periodically redraws state on one line of standard error. It does nothing if standard
+// error is not a terminal, or if JSON or raw results go to a terminal too. Call the returned
+// function when the work ends; it waits for the last redraw.
+func (p *Printer) Progress(state func() string) (stop func()) {
+	if !p.streams.ErrTerminal || p.streams.OutTerminal && p.format != Text {
+		return func() {}
+	}
+	quit := make(chan struct{})
+	var done sync.WaitGroup
+	done.Go(func() {
+		wait := time.NewTimer(progressAfter)
+		defer wait.Stop()
+		for {
+			select {
+			case <-quit:
+				p.mu.Lock()
+				p.eraseProgress()
+				p.mu.Unlock()
+				return
+			case <-wait.C:
+				line := p.escape(state())
+				p.mu.Lock()
+				p.eraseProgress()
+				_, _ = fmt.Fprintf(p.streams.Err, "\r%s", line) // as in printErr
+				p.live = true
+				p.mu.Unlock()
+				wait.Reset(progressEvery)
+			}
+		}
+	})
+	return sync.OnceFunc(func() {
+		close(quit)
+		done.Wait()
+	})
+}
+
+// eraseProgress clears the progress line. The caller holds p.mu.
+func (p *Printer) eraseProgress() {
+	if p.live {
+		_, _ = fmt.Fprint(p.streams.Err, "\r\x1b[K")
+		p.live = false
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -304,4 +305,36 @@ func (c *Coordinator) presence(st *store.State, all, live fleet) map[string]plac
 // because one of the two has only just started.
 func (c *Coordinator) expected(n store.Node) bool {
 	return time.Since(c.started) < brokerapi.HeartbeatLife || time.Since(n.Registered).Abs() < brokerapi.HeartbeatLife
+}
+
+// maxSkew is the difference between a broker's clock and this instance's that the status reports.
+const maxSkew = 500 * time.Millisecond
+
+// BrokerTime returns a time that most live brokers' clocks have passed, or zero if none is live.
+func (c *Coordinator) BrokerTime() time.Time {
+	var times []time.Time
+	c.store.Cached(func(st *store.State) {
+		for _, r := range c.fleet().live(st) {
+			if r.Status != nil {
+				times = append(times, r.Status.Time)
+			}
+		}
+	})
+	if len(times) == 0 {
+		return time.Time{}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return times[(len(times)-1)/2]
+}
+
+// usageElsewhere returns the quota usage that brokers other than node have recently reported.
+func (c *Coordinator) usageElsewhere(node string) (usage []brokerapi.Usage) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, r := range c.reports {
+		if name != node && time.Since(r.received) < brokerapi.HeartbeatLife {
+			usage = append(usage, r.Usage...)
+		}
+	}
+	return usage
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 // caller is the broker that sent a request.
@@ -191,4 +193,87 @@ func (c *Coordinator) forget(ctx context.Context, from caller, ids brokerapi.For
 		tx.Forget(from.node, ids)
 		return from.check(tx.State)
 	})
+}
+
+// noteDenial remembers why a broker's request was denied, if it was. Such a broker counts as down
+// although it may be running, and this is the only reason that the status can give.
+func (c *Coordinator) noteDenial(node string, err error) {
+	denial, ok := errors.AsType[*code.Error](err)
+	if !ok || denial.Code != code.PermissionDenied {
+		return
+	}
+	var listed bool
+	c.store.Cached(func(st *store.State) { _, listed = st.Nodes[node] })
+	if listed { // which bounds the map
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.denials[node] = denial.Message
+	}
+}
+
+func (c *Coordinator) latestDenials() map[string]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.denials)
+}
+
+// keys serves [brokerapi.KeysPath].
+func (c *Coordinator) keys(ctx context.Context, from caller, r brokerapi.KeysRequest) (out brokerapi.KeyChanges, err error) {
+	// This instance may lag behind the one that sent those keys. It must not replace them with older ones.
+	var known bool
+	c.store.Cached(func(st *store.State) { known = st.Knows(r.Head) })
+	if !known {
+		if err := c.store.Refresh(ctx); err != nil {
+			return out, err
+		}
+	}
+	timeout := time.After(brokerapi.PollWait)
+	for {
+		changed := c.store.Changed()
+		err := c.admit(ctx, from, func(st *store.State) { out = st.KeysSince(r.Head, r.NeedProviders) })
+		if err != nil || out.Head != r.Head || r.NeedProviders {
+			return out, err
+		}
+		select {
+		case <-changed:
+		case <-timeout:
+			return out, nil
+		case <-ctx.Done():
+			return out, ctx.Err()
+		}
+	}
+}
+
+const (
+	// auditWait bounds a removal's wait for the audit entries of a draining broker.
+	auditWait = 3 * time.Second
+	auditPoll = 100 * time.Millisecond
+)
+
+// AuditHandler is like [ForBrokers] for a broker's audit entries. It passes the name in the broker's
+// certificate to record, so that no broker can write another's entries.
+func (c *Coordinator) AuditHandler(cluster string, record func(ctx context.Context, node string, entries []control.AuditEntry) error) http.Handler {
+	return handle(cluster, func(ctx context.Context, from caller, entries []control.AuditEntry) (none struct{}, _ error) {
+		if err := c.admit(ctx, from, func(*store.State) {}); err != nil {
+			return none, err
+		}
+		return none, record(ctx, from.node, entries)
+	})
+}
+
+// forwardsAudit reports whether a draining broker is running, and has audit entries left to forward.
+func (s *clusterState) forwardsAudit(node string) bool {
+	r, running := s.live[node]
+	return running && s.Nodes[node].Draining && r.AuditEntries > 0
+}
+
+// awaitAudit delays a removal that has not waited for its drain. A removed broker can forward nothing.
+func (c *Coordinator) awaitAudit(ctx context.Context, node string) {
+	for until := time.Now().Add(auditWait); time.Now().Before(until); {
+		var forwards bool
+		c.withClusterState(ctx, func(s *clusterState) { forwards = s.forwardsAudit(node) })
+		if !forwards || !wait.Sleep(ctx, auditPoll) {
+			return
+		}
+	}
 }

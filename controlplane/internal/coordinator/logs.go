@@ -171,3 +171,6 @@ func (c *Coordinator) awaitBrokers(ctx context.Context, limit time.Duration, don
 		}
 	}
 }
+
+// AwaitApplied waits, for a bounded time, until every live broker has applied version.
+func (c *Coordinator) AwaitApplied(ctx context.Context, version uint64) { c.awaitApplied(ctx, version) }

@@ -225,3 +225,54 @@ func Coded(err error) error {
 	}
 	return code.From(err)
 }
+
+// ConfigProblems checks a request's kafka_configs, which may be nil. Only the Kafka listener knows all configs,
+// but a mistake in these would silently leave out a protection.
+func ConfigProblems(configs *string) []control.Problem {
+	if configs == nil {
+		return nil
+	}
+	for name, value := range control.KafkaConfigsOf(*configs) {
+		if name == control.KafkaImportSource {
+			return []control.Problem{{Path: "kafka_configs", Message: name + " would have no effect here: set import_source"}}
+		}
+		if name == control.KafkaAwaitOpen && !strings.EqualFold(value, "true") && !strings.EqualFold(value, "false") {
+			return []control.Problem{{Path: "kafka_configs", Message: fmt.Sprintf("%s=%.40q: want true or false", name, value)}}
+		}
+	}
+	return nil
+}
+
+// CreateKafkaGroups creates [control.KafkaGroupsLog], unless it exists.
+func (s *Service) CreateKafkaGroups(ctx context.Context) error {
+	return s.createSystemCache(ctx, control.KafkaGroupsLog, control.KafkaGroupsShards)
+}
+
+// CreateSchemas creates [control.SchemasLog], unless it exists.
+func (s *Service) CreateSchemas(ctx context.Context) error {
+	return s.createSystemCache(ctx, control.SchemasLog, 1)
+}
+
+func (s *Service) createSystemCache(ctx context.Context, name string, shards int) (err error) {
+	l := control.Log{
+		ID: batch.NewLogID(), Preset: control.PresetCache, Shards: shards,
+		MinAck: control.AckQuorum, CreatedAt: s.Wall().UTC(),
+	}
+	if l.Tenant, l.Namespace, l.Name, err = control.SplitName(name, "", ""); err != nil {
+		return err
+	}
+	if s.Brokers != nil {
+		brokers, err := s.Brokers(ctx)
+		if err != nil {
+			return Coded(err)
+		}
+		if brokers >= control.DefaultReplicas {
+			l.Replicas = control.DefaultReplicas
+		}
+	}
+	l.SetDefaults()
+	if _, err = s.Store.Create(ctx, l, s.Leader); errors.Is(err, catalog.ErrExists) {
+		return nil
+	}
+	return Coded(err)
+}

@@ -23,6 +23,7 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/pgconfig"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -220,4 +221,90 @@ func (db *DB) Writable(ctx context.Context) error {
 		return unavailable(err)
 	}
 	return nil
+}
+
+const (
+	reconnectPause = 250 * time.Millisecond
+	// pollInterval bounds the delay for changes that send no notification, such as a restore, and
+	// for all changes behind a pooler in transaction mode.
+	pollInterval = time.Second
+)
+
+// Follow refreshes s whenever another instance commits, until ctx ends. It uses a connection of
+// its own. Failures are retried silently; [DB.Writable] reports them.
+func (db *DB) Follow(ctx context.Context, s *store.Store) {
+	for {
+		db.listen(ctx, s)
+		if !wait.Sleep(ctx, reconnectPause) {
+			return
+		}
+		_ = s.Refresh(ctx) // LISTEN may fail although queries work
+	}
+}
+
+func (db *DB) listen(ctx context.Context, s *store.Store) {
+	conn, err := db.connect(ctx, forNotifications)
+	if err != nil {
+		return
+	}
+	defer conn.close(ctx)
+	subscribe := func(ctx context.Context) error {
+		_, err := conn.Exec(ctx, "LISTEN "+channel)
+		return err
+	}
+	var tag string
+	wait := func(ctx context.Context) error {
+		n, err := conn.WaitForNotification(ctx)
+		if err == nil {
+			tag = n.Payload
+		}
+		return err
+	}
+	// Repeating LISTEN after a quiet interval also detects a dead connection.
+	for conn.server.replaced.Err() == nil && conn.within(ctx, queryTimeout, subscribe) == nil {
+		_ = s.Refresh(ctx)
+		for conn.within(ctx, pollInterval, wait) == nil {
+			if tag != s.Head().Tag {
+				_ = s.Refresh(ctx)
+			}
+		}
+	}
+}
+
+const (
+	writerPoll = 50 * time.Millisecond
+	// objectInUse is the state with which findWriterSQL reports a writer.
+	objectInUse = "55006"
+)
+
+// findWriterSQL makes every writer of the head wait, and ends as soon as one does. Locks show a writer of
+// exactly these tables, also behind a pooler and under another user. The mode blocks neither readers nor
+// this statement in another session. It is one statement, so a frozen caller cannot keep the lock.
+const findWriterSQL = `
+DO $$ BEGIN
+    LOCK TABLE margay_head IN SHARE MODE;
+    FOR i IN 1..%d LOOP
+        PERFORM pg_sleep(%g);
+        IF EXISTS (
+            SELECT FROM pg_locks
+            WHERE relation = 'margay_head'::regclass AND mode = 'RowExclusiveLock' AND NOT granted
+                AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+        ) THEN
+            RAISE object_in_use;
+        END IF;
+    END LOOP;
+END $$`
+
+// FindWriter reports whether another session begins a commit or a [DB.Writable] within a time. It changes no
+// data, and delays that session by about 50 ms.
+func (db *DB) FindWriter(ctx context.Context, within time.Duration) (found bool, err error) {
+	sql := fmt.Sprintf(findWriterSQL, int(within/writerPoll), writerPoll.Seconds())
+	err = db.with(ctx, forChecks, func(conn *connection) error { return conn.query(ctx, bulkTimeout, into(nil), sql) })
+	switch {
+	case err == nil:
+		return false, nil
+	case sqlState(err) == objectInUse:
+		return true, nil
+	}
+	return false, unavailable(err)
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/internal/brokerapi"
@@ -162,4 +163,34 @@ func wrap(err error, format string, args ...any) error {
 		return nil
 	}
 	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), err)
+}
+
+// namesWait bounds the wait for the database, because tokens must be issued while it is down.
+const namesWait = 250 * time.Millisecond
+
+// NameVersions returns a version that includes every creation of a log so far, and one that
+// includes every deletion. If the database does not respond promptly, it uses the cached state.
+func (s *Store) NameVersions(ctx context.Context) (created, deleted uint64) {
+	ctx, cancel := context.WithTimeout(ctx, namesWait)
+	defer cancel()
+	_ = s.Refresh(ctx) // another instance may have made the change
+	s.Cached(func(st *State) { created, deleted = st.created, st.deleted })
+	return created, deleted
+}
+
+// RealName implements token.Names from the state as last loaded. It knows only logs whose names have
+// a hash. It takes no lock, so unlike other methods it may be called from a callback of the store.
+func (s *Store) RealName(log string) (string, bool) {
+	if names := s.realNames.Load(); names != nil {
+		if name, ok := names.Load(log); ok {
+			return name.(string), true
+		}
+	}
+	return "", false
+}
+
+func (st *State) addRealName(l *control.Log) {
+	if control.MayBeStoredName(l.Name) {
+		st.realNames.Store(l.FullName(), control.RealName(l.FullName(), l.KafkaName))
+	}
 }

@@ -267,3 +267,12 @@ func (r *nodeRow) node() Node {
 		PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
 	}
 }
+
+// kindStandby has a row for each standby that has reported.
+const kindStandby = "standby"
+
+// Standby is the latest stored report of a standby.
+type Standby struct {
+	control.StandbyReport
+	ReportedAt time.Time `json:"reported_at"`
+}

@@ -7,11 +7,14 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"net/http"
 	"slices"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"margay.dev/client"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -87,4 +90,19 @@ func withoutFenceCopies[Option any](once []Option) (repeatable []Option, differ 
 func dedupID(identity []byte) string {
 	sum := sha256.Sum256(identity)
 	return base64.RawURLEncoding.EncodeToString(sum[:18])
+}
+
+const sentHeader = control.SentHeader
+
+// checkAge is like [control.CheckAge], with the status for an expired request. A request's life plus
+// [requestTimeout] must stay below the minute for which a busy shard remembers a command.
+func checkAge(h http.Header, now time.Time) error {
+	switch err := control.CheckAge(h, now); {
+	case err == nil:
+		return nil
+	case err.Code == code.Timeout:
+		return withStatus(http.StatusRequestTimeout, err)
+	default:
+		return err
+	}
 }

@@ -5,6 +5,7 @@ package httpapi
 import (
 	"context"
 	"crypto/rand"
+	"slices"
 	"sync"
 	"time"
 
@@ -189,4 +190,99 @@ func (c *call) authorizeBorrowed(ctx context.Context, receipts ...*receipt) erro
 		return nil
 	}
 	return client.Internal.CheckGrant(ctx, c.session.queue(c.log), shards...)
+}
+
+// A claim that ends unsettled costs an attempt exactly if its broker knows the message as started (Q2).
+//
+//   - A worker that sends start_window gets prefetched messages, and extends each before it starts it.
+//   - Any other worker may start a message as soon as it has it. The gateway therefore extends the
+//     prefetched ones before it responds.
+
+// maxStartWait is how long a receive waits for its extensions, so that a shard that is down does not
+// hold back the messages of the others.
+const maxStartWait = 3 * time.Second
+
+// mostStarted returns how many messages of a response may be started ones. Each broker is told the whole window,
+// because any of them may have all the messages. Together they can exceed it.
+func (in *receiveInput) mostStarted() int {
+	if !in.reportsStarts {
+		return in.Max
+	}
+	// A suspect is always started.
+	return max(in.StartWindow, 1)
+}
+
+// startAll returns the messages that are started, or that it can start. It releases the others.
+// It fails if the request ends meanwhile.
+func startAll(request context.Context, messages []*client.Message) ([]*client.Message, error) {
+	ctx, cancel := context.WithTimeout(request, maxStartWait)
+	defer cancel()
+	var extensions sync.WaitGroup
+	for _, m := range messages {
+		if !client.Internal.Prefetched(m) {
+			continue
+		}
+		extensions.Go(func() {
+			if m.Extend(ctx, 0) != nil {
+				_ = m.Release(ctx) // the extension may yet take effect; the release outlasts ctx
+			}
+		})
+	}
+	extensions.Wait()
+	if request.Err() != nil {
+		return nil, code.New(code.Cancelled, "the receive was interrupted").WithClass(code.ClassRefused)
+	}
+	return slices.DeleteFunc(slices.Clone(messages), (*client.Message).Settled), nil
+}
+
+// A message that counts as started loses an attempt if its claim expires, although the worker may never
+// have begun it. A lease therefore releases a message if it knows that the worker cannot have:
+//
+//   - The response could not be sent.
+//   - The worker repeats the receive, so it has not got the response.
+
+// Retrying holds the parameters by which a receive replaces those whose responses were lost.
+type Retrying struct {
+	RetryKey string `query:"retry_key" minLength:"16" maxLength:"64" doc:"A random text. Keep it until a receive succeeds, and then choose a new one"`
+	Retry    uint64 `query:"retry" doc:"With retry_key: a rising number. The messages of a receive with a lower one are released"`
+}
+
+// retryKey names a receive and its retries.
+type retryKey struct{ log, group, secret string }
+
+// retries holds the latest lease of each key. It is safe for concurrent use.
+type retries struct {
+	mu     sync.Mutex
+	latest map[retryKey]*lease
+}
+
+// add abandons the earlier of l and the lease that has its key. A proxy can reorder requests, so
+// that may be l.
+func (r *retries) add(l *lease) {
+	if l.key.secret == "" {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch other := r.latest[l.key]; {
+	case other == nil:
+	case other.retry < l.retry:
+		other.abandon()
+	case other.retry > l.retry:
+		l.abandon()
+		return
+	default: // a proxy has sent the request twice, and the worker may get either response
+	}
+	if r.latest == nil {
+		r.latest = map[retryKey]*lease{}
+	}
+	r.latest[l.key] = l
+}
+
+func (r *retries) remove(l *lease) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.latest[l.key] == l {
+		delete(r.latest, l.key)
+	}
 }

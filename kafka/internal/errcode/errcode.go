@@ -127,3 +127,10 @@ func (e *Error) Retriable() bool {
 	}
 	return false
 }
+
+// The codes of share sessions.
+const (
+	InvalidRecordState       int16 = 121
+	ShareSessionNotFound     int16 = 122
+	InvalidShareSessionEpoch int16 = 123
+)

@@ -12,7 +12,9 @@
 package produce
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -20,12 +22,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
+	"margay.dev/kafka/importapi"
 	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/codec"
+	"margay.dev/kafka/internal/cursor"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/link"
 	"margay.dev/kafka/internal/memory"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/records"
+	"margay.dev/kafka/internal/topicconfig"
 	"margay.dev/kafka/internal/user"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -299,4 +305,80 @@ func (pr *Producer) Close(ctx context.Context) {
 			_ = pr.user.Link.Control.Call(ctx, request, &wire.Done{}) // otherwise it expires
 		}
 	}
+}
+
+// checkSize enforces the topic's max.message.bytes.
+func (p *publish) checkSize() *errcode.Error {
+	if most := topicconfig.ProduceRulesOf(p.topic.Log).MaxBytes; int64(len(p.records)) > most {
+		return errcode.New(errcode.MessageTooLarge, "the batch has %d bytes, and the topic's max.message.bytes is %d", len(p.records), most)
+	}
+	return nil
+}
+
+// compresses reports whether the topic's compression.type names a codec.
+func (p *publish) compresses() bool {
+	return topicconfig.CompressionOf(p.topic.Log).Codec != codec.None
+}
+
+// applyTimestampRules adds the topic's rules for timestamps to the target.
+func (p *publish) applyTimestampRules(to *records.Target) {
+	// A resend keeps the time of the first attempt, which may be the one that is stored.
+	p.stamp = cmp.Or(p.stamp, to.Now/1000)
+	to.Now, to.Timestamps.Replace = p.stamp*1000, p.topic.AppendTimestamps
+	if rules := topicconfig.ProduceRulesOf(p.topic.Log); min(rules.MaxBefore, rules.MaxAfter) < math.MaxInt64 {
+		to.Timestamps.Limited, to.Timestamps.MaxBefore, to.Timestamps.MaxAfter = true, rules.MaxBefore, rules.MaxAfter
+	}
+}
+
+// logAppendTime returns the time in the response for a stored batch, or -1 if the topic keeps its
+// producers' timestamps.
+func (p *publish) logAppendTime() int64 {
+	switch {
+	case !p.topic.AppendTimestamps:
+		return -1
+	case p.stored.Reached.Has(wire.ReachedDuplicate) && p.chain.idempotent && p.stored.AppendTime > 0:
+		// An earlier request stored the batch. The shard knows the time of its append, which followed
+		// its timestamp at once.
+		return min(p.stamp, p.stored.AppendTime/1000)
+	}
+	return p.stamp
+}
+
+const (
+	// MaxEntries limits the topics and partitions of one request.
+	MaxEntries = 16_384
+	// EntryBytes is the memory for each topic and partition of a request, apart from its records.
+	EntryBytes = 512
+)
+
+// Decode replaces kmsg's decoder, which would allocate gigabytes for the empty topics that fit
+// into a request of this size. It returns the number of topics and partitions, and false if the request
+// is malformed or has too many. Of the tagged fields, it keeps only an importer's.
+func Decode(r *kmsg.ProduceRequest, body []byte) (entries int, ok bool) {
+	in := cursor.Cursor{Rest: body, Flexible: r.IsFlexible()}
+	if r.Version >= 3 {
+		in.Text() // the transactional id; a batch's producer id names its transaction
+	}
+	r.Acks, r.TimeoutMillis = in.Int16(), in.Int32()
+	more := func(left int64) bool {
+		if left > 0 {
+			entries++
+		}
+		return left > 0 && !in.Bad && entries <= MaxEntries
+	}
+	for topics := in.Length(); more(topics); topics-- {
+		name := in.Text()
+		t := kmsg.ProduceRequestTopic{Topic: string(name[:min(len(name), 256)])} // longer than any valid name
+		for parts := in.Length(); more(parts); parts-- {
+			part := kmsg.ProduceRequestTopicPartition{Partition: in.Int32(), Records: in.Bytes(in.Length())}
+			if tag := in.FindTag(importapi.TagKey); tag != nil {
+				part.UnknownTags.Set(importapi.TagKey, tag)
+			}
+			t.Partitions = append(t.Partitions, part)
+		}
+		in.SkipTags()
+		r.Topics = append(r.Topics, t)
+	}
+	in.SkipTags()
+	return entries, !in.Bad && entries <= MaxEntries
 }

@@ -3,9 +3,12 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -190,4 +193,124 @@ func (a *Agent) sampleStatus(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// contactSaveInterval is how often the time of the last contact is saved.
+const contactSaveInterval = 5 * time.Second
+
+// Outage returns the time since an instance last accepted a heartbeat, also from an earlier process
+// of this broker. It returns zero while the broker is in contact.
+func (a *Agent) Outage() time.Duration {
+	if a.InContact() {
+		return 0
+	}
+	last := a.earlierContact
+	for _, in := range a.instances() {
+		if sent := in.contact.Load().sent; sent.After(last) {
+			last = sent
+		}
+	}
+	return time.Since(last)
+}
+
+// loadContact reads the time of the previous process's last contact, which is the modification time
+// of the saved catalog.
+func (a *Agent) loadContact() {
+	a.earlierContact = time.Now()
+	if info, err := os.Stat(filepath.Join(a.cfg.Dir, FileName)); err == nil {
+		a.earlierContact = a.earlierContact.Add(-max(a.cfg.Wall().Sub(info.ModTime()), 0))
+	}
+}
+
+// saveContact records the time of the last contact in a saved catalog.
+func (a *Agent) saveContact(path string) {
+	_ = os.Chtimes(path, time.Time{}, a.cfg.Wall().Add(-a.Outage())) // the token grace is bounded without it
+}
+
+func (a *Agent) keepContactSaved(ctx context.Context) error {
+	for {
+		wait.Sleep(ctx, contactSaveInterval)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if a.InContact() {
+			a.saveContact(filepath.Join(a.cfg.Dir, FileName))
+		}
+	}
+}
+
+// reportFormats adds to a heartbeat what the control plane needs to raise the format version.
+func (a *Agent) reportFormats(r *brokerapi.Report) {
+	r.Formats = a.cfg.Formats
+	if a.cfg.RecordedFormat != nil {
+		r.RecordedFormat = a.cfg.RecordedFormat()
+	}
+	// An instance that is down keeps its last range, so that restarting it does not release its hold.
+	for _, in := range a.instances() {
+		last := in.contact.Load()
+		r.Instances = append(r.Instances, brokerapi.Instance{
+			URL: in.url, Responded: !last.sent.IsZero(), Formats: last.formats,
+			Silence: new(time.Since(cmp.Or(last.sent, in.added))),
+		})
+	}
+}
+
+// QuotaSharer is a [Broker] that divides quotas with the other brokers through its heartbeats.
+type QuotaSharer interface {
+	QuotaUsage() []brokerapi.Usage
+	ShareQuotas(others []brokerapi.Usage)
+}
+
+func (a *Agent) quotaUsage() []brokerapi.Usage {
+	if s, ok := a.broker.(QuotaSharer); ok {
+		return s.QuotaUsage()
+	}
+	return nil
+}
+
+func (a *Agent) shareQuotas(others []brokerapi.Usage) {
+	if s, ok := a.broker.(QuotaSharer); ok {
+		s.ShareQuotas(others)
+	}
+}
+
+// CatalogVouched reports whether the broker has applied a catalog that an instance recently reported
+// as current. If so, the control plane waits for this broker before it confirms a deletion. Unlike
+// [Agent.CatalogCurrent], it stays true while a change is in flight, unless that takes long. It does
+// not block.
+func (a *Agent) CatalogVouched() bool {
+	return slices.ContainsFunc(a.instances(), func(in *instance) bool {
+		c := in.vouched.Load()
+		return c != nil && time.Since(c.sent) < contactLife
+	})
+}
+
+// vouch records a heartbeat that the instance accepted, if the broker has applied the version that was
+// current then. An instance without its database cannot know that version.
+func (in *instance) vouch(c *contact, applied uint64) {
+	if c.version <= applied && !c.stale {
+		in.vouched.Store(c)
+	}
+}
+
+// runStoreJobs starts those of an instance's jobs that are new, and returns the results of those that have
+// ended. A result may be large, so it goes only to the instance that asks for it.
+func (a *Agent) runStoreJobs(jobs []brokerapi.StoreJob) (results []brokerapi.StoreResult) {
+	if a.cfg.StoreJobs == nil {
+		return nil
+	}
+	for _, job := range jobs {
+		if result, done := a.cfg.StoreJobs(job, a.wakeHeartbeats); done {
+			results = append(results, result)
+		}
+	}
+	return results
+}
+
+// Tier examines a broker's store for the control plane. Its methods must not block.
+type Tier interface {
+	// Report returns the store's URL and the latest results. The caller does not modify them.
+	Report() *brokerapi.TierReport
+	// Submit starts an order, unless it is known. It calls done once Report has the result.
+	Submit(order brokerapi.TierOrder, done func())
 }

@@ -5,6 +5,7 @@ package status
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/controlplane/identity"
+	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
@@ -132,4 +134,37 @@ func notOpen(r host.Report) string {
 		return "the node is starting or shutting down"
 	}
 	return strings.Join(parts, ", ")
+}
+
+// maxTopicsNamed bounds the length of a check's reason.
+const maxTopicsNamed = 10
+
+// retentionCheck names the topics whose retention has kept records because their origin is
+// unknown. It is not among [Node.checks], because it names logs and probes need no token.
+func (n *Node) retentionCheck() []control.StatusCheck {
+	routes := n.Broker.Routes().Load()
+	kept := map[string]int64{}
+	for ref, records := range n.Broker.RecordsOfUnknownOrigin() {
+		if l, found := routes.ByID(router.LogID(ref.Log)); found {
+			kept[l.Name] += records
+		}
+	}
+	return keptRecords(kept)
+}
+
+// keptRecords returns the check for the number of records that each topic has kept, if any has.
+func keptRecords(kept map[string]int64) []control.StatusCheck {
+	if len(kept) == 0 {
+		return nil
+	}
+	var topics []string
+	for _, name := range slices.Sorted(maps.Keys(kept)) {
+		topics = append(topics, fmt.Sprintf("%s has kept %d records", name, kept[name]))
+	}
+	if len(topics) > maxTopicsNamed {
+		topics = append(topics[:maxTopicsNamed], fmt.Sprintf("and so on for %d more topics", len(topics)-maxTopicsNamed))
+	}
+	reason := fmt.Sprintf("the retention of %s, because format versions below 4 did not store whether Kafka clients wrote them; "+
+		"set the topic config %s to true to expire them all, or to false to keep them", strings.Join(topics, ", "), control.KafkaExpireUnknown)
+	return []control.StatusCheck{{Name: "kafka_retention", Advisory: true, Reason: reason}}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
 )
@@ -57,3 +58,7 @@ func ClosedWith(c session.Conn, why code.Code) bool {
 	_, reset := errors.AsType[*quic.StatelessResetError](c.Err())
 	return reset || errors.Is(c.Err(), why)
 }
+
+// Features is what a test offers if it writes a client's frames itself: every feature, including future
+// ones, except those that select another behavior than that of a native client at a single node.
+const Features = ^(wire.FeatureRouting | wire.FeatureKafkaProducers | wire.FeatureSuspension | wire.FeatureBatchConsumer)

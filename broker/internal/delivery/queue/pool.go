@@ -5,7 +5,10 @@ package queue
 import (
 	"cmp"
 	"sync"
+	"time"
 
+	"margay.dev/broker/internal/accounting/quota"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
@@ -315,4 +318,67 @@ func (p *pool) taken() (out, unsent int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.out, p.unsent
+}
+
+// byteCredit is a consumer's limit on the bytes that its lane carries; see [wire.Flow.ByteLimit].
+//
+// A group assigns messages without knowing their sizes. The pool therefore grants as many as would fit if they
+// were like the last ones. If they are larger, the lane releases the rest without writing them. Holding them
+// would keep them from other consumers, and delay the notices behind them.
+type byteCredit struct {
+	limit uint64 // 0 if the consumer has set none
+	sent  uint64
+	size  int // bytes per message in the last frame; 0 before the first
+}
+
+func (b *byteCredit) spent() bool { return b.limit != 0 && b.sent >= b.limit }
+
+// messages estimates how many more messages may be written, if it can. One more than fit may cross the limit,
+// or a large message would never be sent.
+func (b *byteCredit) messages() (n int, known bool) {
+	switch {
+	case b.spent():
+		return 0, true
+	case b.limit == 0 || b.size == 0:
+		return 0, false
+	}
+	return int(min((b.limit-b.sent-1)/uint64(b.size)+1, wire.MaxInFlight)), true
+}
+
+// bytesSpent reports whether the consumer accepts no more bytes at present.
+func (p *pool) bytesSpent() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.bytes.spent()
+}
+
+// recheckQuota is the shortest time after which a throttled pool checks its quota again.
+const recheckQuota = 5 * time.Millisecond
+
+// throttle withholds a pool's credit while a quota is exhausted. Delaying the writes instead would
+// let claims expire and hold up the responses to settlements.
+type throttle struct {
+	account   quota.Account
+	uncharged int  // credit taken since the last write
+	scheduled bool // a timer will wake the waiting shards
+}
+
+// withinQuota returns how many more messages the quota allows. If it allows none, the waiting
+// shards are woken later. p.mu must be held.
+func (p *pool) withinQuota() int {
+	t := &p.throttle
+	allowed, pause := t.account.Deliverable(p.size)
+	if allowed == quota.Unlimited {
+		return allowed
+	}
+	allowed -= max(t.uncharged, p.unsent)
+	if allowed <= 0 && !t.scheduled && p.shares > 0 && (pause > 0 || t.uncharged > 0) {
+		t.scheduled = true
+		time.AfterFunc(max(pause, recheckQuota), func() {
+			p.mu.Lock()
+			t.scheduled, t.uncharged = false, 0
+			p.wake()
+		})
+	}
+	return allowed
 }

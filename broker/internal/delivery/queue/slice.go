@@ -4,6 +4,7 @@ package queue
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"margay.dev/broker/group"
@@ -276,4 +277,51 @@ func (l *Lane) leaveFailed() (again bool) {
 	clear(l.failing[len(left):])
 	l.failing = left
 	return len(left) > 0
+}
+
+// withDeadlines returns the encoded records of items, in which each call has its caller's deadline as its TTL.
+// The log may have the record without one. A consumer thus knows not to start it late.
+func withDeadlines(records []byte, slice bool, items []group.Handed) ([]byte, error) {
+	if !slices.ContainsFunc(items, func(h group.Handed) bool { return h.OfCall }) {
+		return records, nil
+	}
+	if slice {
+		s := batch.Slice(records)
+		return s.WithTTLs(deadlinesOf(items, s.AppendTime()))
+	}
+	b := batch.Batch(records)
+	return b.WithTTLs(deadlinesOf(items, b.AppendTime()))
+}
+
+// deadlinesOf returns a function that must be called once for each item, in order.
+func deadlinesOf(items []group.Handed, appendTime int64) batch.TTLFunc {
+	return func(_ uint64, m *batch.Meta) time.Duration {
+		h := &items[0]
+		items = items[1:]
+		if !h.OfCall {
+			return m.TTL
+		}
+		// This is the TTL that the caller sent. An invalid one would end the shard's deliveries.
+		return min(max(time.Duration(h.Expires-appendTime)*time.Microsecond, m.Delay+time.Microsecond), batch.MaxSchedule)
+	}
+}
+
+// A message can expire after it was assigned: here, on the link or in the consumer's buffer. Only the consumer
+// knows when it would start, so the lane sends each message's expiry, and the shard's time to judge it by.
+
+// appendTime appends the shard's time.
+func (m *member) appendTime(dst []byte) []byte {
+	return wire.AppendFrame(dst, 0, &wire.ShardTime{Shard: m.id, Now: m.shard.Now()})
+}
+
+// appendExpiries appends an entry for each message whose expiry differs from its predecessor's.
+func appendExpiries(dst []wire.MessageExpiry, items []group.Handed) []wire.MessageExpiry {
+	var last int64
+	for i := range items {
+		if at := items[i].Expires; at != last {
+			dst = append(dst, wire.MessageExpiry{Index: uint32(i), At: at})
+			last = at
+		}
+	}
+	return dst
 }

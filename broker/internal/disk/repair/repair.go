@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/replica"
@@ -377,4 +378,27 @@ func (r *Repairer) finish(now time.Duration) {
 	r.stalled = false
 	r.cfg.Log.Repaired(r.last)
 	r.startCheck() // a disk that damaged one segment may have damaged more
+}
+
+// SegmentOf returns the damaged file if it is a segment, and otherwise "". damage may be nil.
+func SegmentOf(damage *storage.CorruptError) string {
+	if damage == nil {
+		return ""
+	}
+	if _, suffix, ok := segment.ParseName(path.Base(damage.File)); !ok || suffix != segment.Suffix {
+		return ""
+	}
+	return damage.File
+}
+
+// ForgetDeleted clears recorded damage if its segment has been deleted from log.
+func ForgetDeleted(damage *atomic.Pointer[storage.CorruptError], log storage.Log) {
+	d := damage.Load()
+	if d == nil {
+		return
+	}
+	isDamaged := func(s storage.SegmentInfo) bool { return segment.Name(s.BaseSequence) == path.Base(d.File) }
+	if !slices.ContainsFunc(log.Segments(), isDamaged) {
+		damage.Store(nil)
+	}
 }

@@ -63,3 +63,40 @@ func (x *Index) archivedBlocks(ctx context.Context, row batch.TierRow) ([]block,
 	err = x.eachBatch(ctx, row.FromSequence, row.ToSequence, fresh.add)
 	return fresh.blocks, err
 }
+
+// Builder builds the time index of a sealed segment for its object in a store. The zero value is
+// ready for use.
+type Builder struct {
+	segment segmentIndex
+}
+
+// Add describes the segment's next batch.
+func (b *Builder) Add(next batch.Batch) error {
+	if len(b.segment.blocks) == 0 {
+		b.segment.total = newBlock(next.Sequence())
+	}
+	return b.segment.add(next)
+}
+
+// MaxMillis returns the greatest timestamp of the records, in Unix milliseconds, and at least -1.
+func (b *Builder) MaxMillis() int64 {
+	return max(b.segment.total.Original.MaxMillis, b.segment.total.Relocated.MaxMillis)
+}
+
+// Encode returns the index in the format of its file. row describes the segment.
+func (b *Builder) Encode(id batch.LogID, shard uint32, row batch.TierRow) []byte {
+	f := files{id: id, shard: shard}
+	return f.encode(infoOf(row), b.segment.blocks)
+}
+
+// MaxMillisOf returns [Builder.MaxMillis], given what [Builder.Encode] has returned for a row. If data is
+// anything else, ok is false.
+func MaxMillisOf(id batch.LogID, shard uint32, row batch.TierRow, data []byte) (millis int64, ok bool) {
+	f := files{id: id, shard: shard}
+	blocks := f.decode(infoOf(row), data)
+	millis = -1
+	for _, b := range blocks {
+		millis = max(millis, b.Original.MaxMillis, b.Relocated.MaxMillis)
+	}
+	return millis, blocks != nil
+}

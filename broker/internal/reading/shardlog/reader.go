@@ -7,6 +7,7 @@ import (
 
 	"margay.dev/broker/internal/reading/historypool"
 	"margay.dev/broker/internal/tiering/tierread"
+	"margay.dev/storage"
 	"margay.dev/wire/batch"
 )
 
@@ -49,4 +50,28 @@ func (r Reader) TimeIndex(ctx context.Context, row batch.TierRow) ([]byte, error
 func await[T any](ctx context.Context, r Reader, read func() (T, error)) (T, error) {
 	result, err := tierread.Await(ctx, r.job, read)
 	return result, r.log.Check(err)
+}
+
+// Indexed is a [Log] as the time index reads it.
+type Indexed struct{ Log *Log }
+
+// Segments lists the log's files. The log must exist.
+func (x Indexed) Segments() []storage.SegmentInfo { return x.Log.Load().Segments() }
+
+// Read is [Reader.Read] for one chunk.
+func (x Indexed) Read(ctx context.Context, job *historypool.Job, seq, until uint64) ([]byte, error) {
+	return x.Log.Reader(job).Read(ctx, seq, until, chunkBytes)
+}
+
+// Rows lists the log's segments in the store.
+func (x Indexed) Rows() []batch.TierRow {
+	if m := x.Log.manifest(); m != nil {
+		return m.Rows
+	}
+	return nil
+}
+
+// TimeIndex is [Reader.TimeIndex].
+func (x Indexed) TimeIndex(ctx context.Context, job *historypool.Job, row batch.TierRow) ([]byte, error) {
+	return x.Log.Reader(job).TimeIndex(ctx, row)
 }

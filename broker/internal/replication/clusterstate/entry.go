@@ -3,6 +3,7 @@
 package clusterstate
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 
@@ -132,4 +133,21 @@ func (e *Entry) Report(role Role, hb *brokerapi.Heartbeat) {
 	defer c.mu.Unlock()
 	e.watch.update(role)
 	c.setReport(e.ref, hb)
+}
+
+// leaderWatch is what the cluster knows about the leader of a member's shard.
+type leaderWatch struct {
+	name      string // the log's full name
+	serving   bool   // this replica leads, and its opening has committed
+	leader    string
+	successor string
+	alone     bool // the set has one member
+}
+
+func (w *leaderWatch) update(role Role) {
+	a := role.Assignment
+	w.serving = role.Serving
+	w.leader = a.Leader
+	w.successor = cmp.Or(role.Successor, a.Replication.Successor)
+	w.alone = len(a.Replication.Members) == 1
 }

@@ -3,13 +3,21 @@
 package leader
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
+	"margay.dev/broker/group"
+	"margay.dev/broker/internal/disk/repair"
+	"margay.dev/broker/internal/indexes/newestindex"
 	"margay.dev/broker/internal/reading/historypool"
+	"margay.dev/broker/internal/reading/hot"
 	"margay.dev/broker/internal/reading/logsearch"
 	"margay.dev/broker/internal/reading/shardlog"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
+	"margay.dev/storage/keyindex"
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -116,3 +124,79 @@ func (s *Shard) listsRow(row batch.TierRow) bool {
 
 // Damage returns the damage that has been found in a shard's log, or nil.
 func Damage(s *Shard) *storage.CorruptError { return s.log.Damage.Load() }
+
+// Keys returns the index of each key's newest committed record. Call it for every read, because an
+// unused on-demand index is dropped. While the index is being built, the error is [code.Opening].
+func (s *Shard) Keys(ctx context.Context) (*keyindex.Index, *code.Error) {
+	return s.keys.Index(ctx, s.Now())
+}
+
+// NewestRecords returns an index of each key's newest record, which reflects at least the returned
+// view. The entry of a tombstone has expired. While the index is being built, the error is
+// [code.Opening].
+func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, shard.View, *code.Error) {
+	index, _, v, err := s.NewestRecordsWithTimes(ctx)
+	return index, v, err
+}
+
+// NewestRecordsWithTimes is like [Shard.NewestRecords]. The times cover every record that the caller
+// finds in the index afterwards.
+func (s *Shard) NewestRecordsWithTimes(ctx context.Context) (*keyindex.Index, *newestindex.StagedTimes, shard.View, *code.Error) {
+	if v := s.View(); v.Tiered() {
+		return nil, nil, v, shard.ErrTieredKeys()
+	}
+	return s.newest.Records(ctx, s.hub.Err)
+}
+
+// Forgotten returns an append time (us) up to which [Shard.NewestRecords] may lack a key's newest
+// record, or 0 if it lacks none. Call it after reading the index, because the time rises.
+func (s *Shard) Forgotten() (int64, *code.Error) { return s.newest.Forgotten(s.cfg.KeepNewest) }
+
+// HotValue returns the cached value of the committed record at offset, or nil.
+func (s *Shard) HotValue(offset uint64) *hot.Value {
+	return s.keys.Memory.Value(hot.ID{Opening: s.log.Opening, Offset: offset})
+}
+
+// OfferValue reports that a get read the committed record at offset from the log. It does not
+// retain v's slices.
+func (s *Shard) OfferValue(offset uint64, v hot.Value) {
+	v.ID = hot.ID{Opening: s.log.Opening, Offset: offset}
+	s.keys.Memory.OfferValue(v)
+}
+
+// Holes returns the offsets that repairs, accepted losses and the longest skips have left empty.
+func (s *Shard) Holes() *wire.Holes {
+	all := slices.Clone(s.View().Skips())
+	for _, x := range s.repairGaps() {
+		all = append(all, batch.OffsetRange{From: x.From, To: x.To})
+	}
+	if v := s.View(); v.Tiered() {
+		for h := range v.Manifest.Holes() {
+			all = append(all, batch.OffsetRange{From: h.From.Offset, To: h.To.Offset})
+		}
+	}
+	slices.SortFunc(all, byStart)
+	return &wire.Holes{Ranges: all}
+}
+
+// Unreserved counts the offsets of [from, to) that are known to have had a record. A log keeps its list
+// of gaps after a trim, so the range may precede its start.
+func (s *Shard) Unreserved(from, to uint64) uint64 {
+	reserved := wire.Holes{Ranges: slices.Clone(s.View().Skips())}
+	for _, x := range s.repairGaps() {
+		if x.Reserved() {
+			reserved.Ranges = append(reserved.Ranges, batch.OffsetRange{From: x.From, To: x.To})
+		}
+	}
+	slices.SortFunc(reserved.Ranges, byStart)
+	return reserved.Outside(from, to)
+}
+
+func byStart(a, b batch.OffsetRange) int { return cmp.Compare(a.From, b.From) }
+
+func (s *Shard) repairGaps() []group.Span {
+	if log := s.log.Load(); log != nil {
+		return repair.DeletedOffsets(log.Log)
+	}
+	return nil
+}

@@ -4,6 +4,7 @@ package leader
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
@@ -185,4 +186,86 @@ func (s *Loop) EndRound(r *Round) {
 	for _, ask := range r.asks {
 		ask(s.core)
 	}
+}
+
+// stallWatch notices the times in which a shard could not serve its consumers. Whatever the cause, such as
+// a stopped process, a flush that hangs or a lost lease, either no round runs or nothing commits. An idle
+// shard runs a round once per [shard.Core.Pulse], so idleness is no stall.
+type stallWatch struct {
+	at      int64  // the shard's time up to which all stalls are reported (us)
+	mark    uint64 // the high-water mark at that time
+	pending bool   // batches were uncommitted at that time
+}
+
+// observe is called for each round, and returns the length of the stall that precedes it (us), or 0.
+func (w *stallWatch) observe(now, pulse int64, mark, length uint64) (stalled int64) {
+	gap := now - w.at
+	stuck := w.pending && mark == w.mark
+	switch {
+	case pulse == 0: // nothing has aged, and no round was due
+	case gap <= 2*pulse && stuck: // too early to tell, so let the gap grow
+		return 0
+	case gap <= 2*pulse:
+	case stuck:
+		stalled = gap
+	default: // one pulse always counts, so claims expire even if every round is late
+		stalled = gap - pulse
+	}
+	*w = stallWatch{at: now, mark: mark, pending: mark < length}
+	return stalled
+}
+
+// skipStall tells the core of a stall before a round's events can expire claims.
+func (s *Shard) skipStall(now int64) {
+	v := s.view.Load()
+	if stalled := s.stalls.observe(now, s.core.Pulse(), v.Mark, v.Length); stalled > 0 {
+		s.core.SkipStall(now, stalled, &s.eff)
+	}
+}
+
+// readOnlyMode is a shard's progress under an operator's [control.ReadOnly].
+type readOnlyMode struct {
+	applied *control.ReadOnly // order that the core has; the loop owns it
+	drained atomic.Uint64     // version of the latest order under which the core has drained
+}
+
+// applyReadOnly passes a changed order to the core. It begins every round, and only rounds take
+// changes, so a shard that opens under an order never takes one.
+func (s *Loop) applyReadOnly(now int64) {
+	order := s.factory.ReadOnly.Load()
+	if order == s.mode.applied {
+		return
+	}
+	s.mode.applied = order
+	s.core.Step(now, shard.ReadOnly{Refusal: order.Refusal()}, &s.eff)
+	s.retention.checkSoon()
+	if s.writer.schedule.dirty() {
+		s.eff.Flush = true // a lazy log must not lose its end while a standby copies that
+	}
+}
+
+// noteDrained must follow the publication of the view, from which a standby takes its last position.
+func (s *Loop) noteDrained() {
+	if s.core.Drained() {
+		s.mode.drained.Store(s.mode.applied.Version)
+	}
+}
+
+// DrainedUnder reports whether the shard has committed its last change under the order with a version.
+// It is safe for concurrent use.
+func (s *Loop) DrainedUnder(version uint64) bool { return s.mode.drained.Load() == version }
+
+// sealDamaged ends the newest segment of a lone copy if damage has been found in it. The core still has the state
+// that the damaged batches have set, so the checkpoint saves it from a repair, and lets the shard open until then.
+// If the write fails, the next round tries again. A replica is repaired from its peers instead.
+func (s *Loop) sealDamaged(now int64) {
+	damage, log := s.log.Damage.Load(), s.log.Load()
+	if damage == nil || damage == s.sealed || log == nil || len(s.cfg.Replicas) > 0 {
+		return
+	}
+	if segments := log.Segments(); len(segments) == 0 || damage.Sequence < segments[len(segments)-1].BaseSequence {
+		s.sealed = damage // so that later rounds need not list the segments
+		return
+	}
+	s.core.Seal(now, &s.eff)
 }

@@ -6,8 +6,13 @@
 package command
 
 import (
+	"cmp"
 	"errors"
 	"os"
+	"os/exec"
+	"runtime"
+	"runtime/debug"
+	"strings"
 	"time"
 
 	"margay.dev/cmd/internal/output"
@@ -55,4 +60,67 @@ func Message(err error) string {
 		return e.Message
 	}
 	return err.Error()
+}
+
+// BuildVersion identifies this binary, as far as the build recorded it.
+type BuildVersion struct {
+	Version  string `json:"version"`
+	Commit   string `json:"commit,omitempty"`
+	Modified bool   `json:"modified,omitempty"` // built from a tree with changes
+	Go       string `json:"go"`
+	Platform string `json:"platform"`
+	// TimeZones is the release of the IANA database that schedules use. Only `margay version` sets it.
+	TimeZones string `json:"time_zones,omitempty"`
+}
+
+// Build describes this binary.
+func (p *Process) Build() BuildVersion {
+	v := BuildVersion{Version: p.Version, Commit: p.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	if v.Version == "" {
+		v.Version = "0.0.0-dev"
+	}
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return v
+	}
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			v.Commit = cmp.Or(v.Commit, s.Value)
+		case "vcs.modified":
+			v.Modified = s.Value == "true"
+		}
+	}
+	return v
+}
+
+// Self is how a user can call this binary again: by its bare name when that finds this very file, by its
+// path otherwise (`go run` and fresh builds are not on the PATH).
+func (p *Process) Self() string {
+	path := p.Executable
+	if path == "" {
+		return "margay"
+	}
+	if found, err := exec.LookPath("margay"); err == nil && sameFile(found, path) {
+		return "margay"
+	}
+	return QuoteForShell(path)
+}
+
+func sameFile(a, b string) bool {
+	one, err := os.Stat(a)
+	if err != nil {
+		return false
+	}
+	other, err := os.Stat(b)
+	return err == nil && os.SameFile(one, other)
+}
+
+// QuoteForShell makes a pasted path one word.
+func QuoteForShell(s string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./,:@%+="
+	if strings.Trim(s, plain) == "" {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

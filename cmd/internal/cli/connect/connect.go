@@ -1,19 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package connect leads a command to its cluster. A [Connector] resolves the [Target] from the
+// context, the environment and the flags, and opens clients of the brokers and the control plane.
+// It keeps the stored context up to date with the cluster's members and CAs. The package also adds
+// remedies to those clients' errors.
 package connect
 
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/transfer/copies"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -142,4 +153,83 @@ func (conn *Connector) DeliveryOptions(cmd *cobra.Command, lines bool) []client.
 		options = append(options, client.WithStallTimeout(min(conn.global.Timeout, client.MaxDeliveryTimeout)))
 	}
 	return options
+}
+
+// Connector opens the connections of one run.
+type Connector struct {
+	Partial *Partial // nil unless reads may leave out shards
+
+	term    *terminal.Terminal
+	global  *command.Globals
+	process *command.Process
+	names   realNames
+}
+
+// New returns a Connector. It reads global at each use, so the flags may be parsed later.
+func New(term *terminal.Terminal, global *command.Globals, process *command.Process) *Connector {
+	return &Connector{term: term, global: global, process: process}
+}
+
+const orAnother = ", or choose another with --context or --address"
+
+// Reached adds a remedy to a failure to connect to the control plane at urls. A response that
+// something is unavailable is not such a failure.
+func Reached(err error, urls string) error {
+	if !errors.Is(err, code.Unavailable) {
+		return err
+	}
+	if _, local := errors.AsType[net.Error](err); local {
+		return exit.NoAnswerWithAdvice(err, urls, controlPlaneAdvice(urls))
+	}
+	if _, advised := errors.AsType[*exit.Error](err); advised {
+		return err
+	}
+	return &exit.Error{Err: err, Do: "try again; if it lasts, see `margay status` and the servers' logs"}
+}
+
+// controlPlaneAdvice returns the remedy for a control plane that does not respond. It names `margay serve` only
+// for one URL on this machine. For any other, that would start an empty node.
+func controlPlaneAdvice(urls string) string {
+	if !strings.Contains(urls, ",") && !IsRemoteURL(urls) {
+		return "check that a node (`margay serve`) or `margay controlplane` is running there" + orAnother
+	}
+	return "check that the control plane is running (a joined node, or `margay controlplane`) and can be reached from here" + orAnother
+}
+
+// NoShard returns the error for a shard number that a stream does not have.
+func NoShard(shard uint32, shards int) error {
+	return &exit.Error{
+		Err: fmt.Errorf("the stream has no shard %d, only 0 to %d", shard, shards-1), Code: exit.NotThere,
+		Do: "`margay stream info` lists the shards",
+	}
+}
+
+// WithCopies runs a command that reads the brokers' copies.
+func (conn *Connector) WithCopies(wait time.Duration, do func(*Target, *copies.Client) error) error {
+	t, err := conn.Target()
+	if err != nil {
+		return err
+	}
+	return conn.WithCopiesOf(t, wait, func(c *copies.Client) error { return do(t, c) })
+}
+
+// WithCopiesOf is [Connector.WithCopies] for a target that the caller has resolved.
+func (conn *Connector) WithCopiesOf(t *Target, wait time.Duration, do func(*copies.Client) error) (err error) {
+	c := &copies.Client{TLS: &tls.Config{MinVersion: tls.VersionTLS13}, Timeout: conn.global.Timeout, Wait: wait}
+	for _, address := range t.Addresses {
+		if address, err = BrokerAddress(address); err != nil {
+			return err
+		}
+		address, tcp := strings.CutPrefix(address, SchemeTLS)
+		c.Seeds, c.TCP = append(c.Seeds, address), c.TCP || tcp
+	}
+	if c.REST, err = conn.REST(t); err != nil {
+		return err
+	}
+	defer c.REST.Close()
+	if t.CA != "" { // checked by REST
+		c.TLS.RootCAs = x509.NewCertPool()
+		c.TLS.RootCAs.AppendCertsFromPEM([]byte(cmp.Or(t.LearnedCA, t.CA)))
+	}
+	return do(c)
 }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package contextcmd implements `margay context`, which manages the saved addresses and credentials
+// of clusters. Package contexts stores them.
 package contextcmd
 
 import (
@@ -9,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
@@ -290,4 +293,63 @@ func (a *app) completeContexts(_ *cobra.Command, args []string, _ string) ([]str
 		return nil, cobra.ShellCompDirectiveError
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp
+}
+
+type app struct {
+	*family.Base
+	registries *registries.Opener
+}
+
+// Commands returns the package's top-level commands.
+func Commands(base *family.Base, registries *registries.Opener) []*cobra.Command {
+	a := &app{Base: base, registries: registries}
+	return []*cobra.Command{a.contextCommand()}
+}
+
+func (a *app) contextRegistryCommand() *cobra.Command {
+	var flags registries.Flags
+	var builtin, remove bool
+	cmd := &cobra.Command{
+		Use:   "registry URL|--remove",
+		Short: "Name the schema registry of the context in use",
+		Long: `Name the registry that --decode, --schema and 'margay schema' use. The contexts of 'margay serve' and
+'margay cluster up' already have that of --schema-registry. Several URLs, separated by commas, are
+tried in turn.
+
+With --builtin, the URLs are those of the cluster's own brokers, which get the context's API key. Any
+other registry never gets it.
+
+` + registries.LoginHelp,
+		Example: command.Examples("context registry", "https://b1:8081,https://b2:8081 --builtin",
+			"https://reader@registry.example.com --password-file ./password", "--remove"),
+		Args: cobra.MaximumNArgs(1), Annotations: command.Writes(),
+	}
+	cmd.Flags().BoolVar(&builtin, "builtin", false, "the registry is the cluster's own")
+	cmd.Flags().BoolVar(&remove, "remove", false, "remove the context's registry")
+	cmd.Flags().StringVar(&flags.CAFile, "registry-ca", "", "file of an external registry's CA certificates (default: the system's)")
+	passwordFile := registries.AddPasswordFileFlag(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		external := flags.CAFile != "" || *passwordFile != ""
+		switch {
+		case remove == (len(args) == 1):
+			return exit.Misuse("give either URL or --remove")
+		case external && (remove || builtin), remove && builtin:
+			return exit.Misuse("--builtin and --remove exclude each other, --registry-ca and --password-file")
+		case remove:
+			return a.Conn.SetRegistry(nil)
+		}
+		flags.URL = args[0]
+		r, err := a.registries.External(flags, *passwordFile)
+		if err != nil {
+			return err
+		}
+		r.Builtin, r.Chosen = builtin, true
+		c, err := a.registries.Open(r, "") // it checks the URLs and the CA
+		if err != nil {
+			return err
+		}
+		c.Close()
+		return a.Conn.SetRegistry(r)
+	}
+	return cmd
 }

@@ -8,6 +8,9 @@ package registries
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"net/url"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -18,6 +21,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/internal/userinput"
 	"margay.dev/schemas/rest"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -115,4 +119,88 @@ func (o *Opener) AddFlags(cmd *cobra.Command) {
 	if cmd.Flags().Lookup("registry") == nil {
 		o.flags.Define(cmd.Flags())
 	}
+}
+
+// CheckSubject refuses the names that would lead to another route. An empty one, as from an unset variable,
+// would change the settings of all subjects.
+func CheckSubject(subject string) error {
+	if strings.TrimSpace(subject) == "" || subject == "." || subject == ".." {
+		return exit.Misuse("subject %q: want a name such as orders-value", subject)
+	}
+	return nil
+}
+
+// AboutSubject adds the subject, if any, and advice to a registry's error. It passes nil through.
+func AboutSubject(subject string, err error) error {
+	if _, advised := errors.AsType[*exit.Error](err); err == nil || advised {
+		return err
+	}
+	f := &exit.Error{Err: err}
+	if subject != "" {
+		f.Err = fmt.Errorf("subject %s: %w", subject, err)
+	}
+	switch code.From(err).Code {
+	case code.NotFound:
+		f.Do = "`margay schema list` lists the subjects, and `margay schema register` adds a schema"
+	case code.Conflict:
+		f.Do = "change the schema, or the subject's level with `margay schema config`"
+	case code.Unavailable, code.Unsupported:
+		f.Do = "check that the registry runs at that URL with a trusted certificate; `margay context show` has the context's, " +
+			"and `margay context registry` can name several"
+	case code.Unauthenticated:
+		f.Do = "check the API key and the namespace, or an external registry's user and password"
+	case code.BadRequest:
+		f.Do = "correct that, and run the command again"
+	default: // the code's own remedy applies
+	}
+	return f
+}
+
+// LoginHelp is the part of a command's help that explains the login to an external registry.
+const LoginHelp = `A login goes in the URL, as in https://USER:PASSWORD@HOST. To keep the password off the command line,
+write https://USER@HOST and give --password-file.`
+
+// AddPasswordFileFlag defines --password-file, for [Opener.External].
+func AddPasswordFileFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("password-file", "", "file with the password of the URL's user")
+}
+
+// External returns the registry at f.URL, with the password from a file if one is named.
+func (o *Opener) External(f Flags, passwordFile string) (*control.SchemaRegistry, error) {
+	if f.URL == "" {
+		return nil, exit.Misuse("the registry's URL is empty")
+	}
+	home := o.getenv("HOME")
+	if passwordFile == "" {
+		return f.Registry(home, nil)
+	}
+	password, err := userinput.ReadText(userinput.ExpandHome(passwordFile, home))
+	if err != nil {
+		return nil, exit.Misuse("--password-file: %w", err)
+	}
+	addresses := strings.Split(f.URL, ",")
+	for i, address := range addresses {
+		u, err := url.Parse(strings.TrimSpace(address))
+		if err != nil || u.User.Username() == "" {
+			return nil, exit.Misuse("--password-file requires a URL with a user, as in https://USER@HOST")
+		}
+		u.User = url.UserPassword(u.User.Username(), strings.TrimRight(string(password), "\r\n"))
+		addresses[i] = strings.ReplaceAll(u.String(), ",", "%2C")
+	}
+	f.URL = strings.Join(addresses, ",")
+	return f.Registry(home, nil)
+}
+
+// WithoutLogin returns a registry that others may see, or nil if r is nil or invalid.
+func WithoutLogin(r *control.SchemaRegistry) *control.SchemaRegistry {
+	if r == nil {
+		return nil
+	}
+	c, err := rest.New(rest.Config{URL: r.URL})
+	if err != nil {
+		return nil
+	}
+	public := *r
+	public.URL = c.String()
+	return &public
 }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package schema implements `margay schema`, which registers, checks, lists and imports the
+// subjects of a schema registry.
 package schema
 
 import (
@@ -16,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/cli/warn"
@@ -257,4 +260,15 @@ func (a *app) printSchema(v *rest.Version) error {
 		text = indented.String() // serializers register one long line
 	}
 	return a.Line("%s\n%s", about, a.Lines(strings.ReplaceAll(text, "\r\n", "\n")))
+}
+
+type app struct {
+	*family.Base
+	registries *registries.Opener
+}
+
+// Commands returns the package's top-level commands.
+func Commands(base *family.Base, registries *registries.Opener) []*cobra.Command {
+	a := &app{Base: base, registries: registries}
+	return []*cobra.Command{a.schemaCommand()}
 }

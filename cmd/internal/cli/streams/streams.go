@@ -7,10 +7,12 @@ package streams
 import (
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/records"
 	"margay.dev/cmd/internal/cli/registries"
+	"margay.dev/wire/control"
 )
 
 type app struct {
@@ -29,4 +31,19 @@ func Commands(base *family.Base, records *records.Printer, encoders *registries.
 		records.Decodable(a.encodingKeys(a.subCommand())),
 		a.trimCommand(),
 	}
+}
+
+func (a *app) streamCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "stream",
+		Short: "Create, list, change and delete streams",
+		Long: `A stream is a log of records that subscribers read live or replay. Refer to it as NAME,
+NAMESPACE/NAME or TENANT/NAMESPACE/NAME; omitted parts come from the context.
+Names are ` + control.NameRule + `.`,
+		Example: command.Examples("stream", "create orders --shards 4", "list"),
+		Args:    cobra.ArbitraryArgs,
+		RunE:    command.Group,
+	}
+	cmd.AddCommand(a.streamCursorsCommand(), a.streamCursorDeleteCommand(), a.streamCursorSkipLostCommand())
+	return cmd
 }

@@ -4,7 +4,12 @@
 // --output, progress, and consent to steps that cannot be undone. Package output does the writing.
 package terminal
 
-import "margay.dev/cmd/internal/output"
+import (
+	"time"
+
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/control"
+)
 
 // Terminal holds the standard streams of one run, which need not be those of a real terminal.
 type Terminal struct {
@@ -41,4 +46,18 @@ func (term *Terminal) Succeeded() {
 		warn()
 	}
 	term.advice = nil
+}
+
+// ParseStart parses a position in a log, and reports a time zone that had to be assumed.
+func (term *Terminal) ParseStart(s string) (control.Start, error) {
+	start, err := control.ParseStart(s, time.Now())
+	if start.ZoneAssumed {
+		term.WarnZone(s, start.Time)
+	}
+	return start, err
+}
+
+// WarnZone reports the time zone that was assumed for a typed time.
+func (term *Terminal) WarnZone(typed string, t time.Time) {
+	term.Warn("%q has no time zone; assuming %s (%s)", typed, t.Format("MST"), t.Format(time.RFC3339))
 }
