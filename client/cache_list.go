@@ -317,7 +317,7 @@ func (l *lister) fetch(ctx context.Context, p *page) *Error {
 		}
 		last, has = ok.Entries[i].Key, true
 	}
-	if ok.More && (p.has && ok.Next <= p.after || has && ok.Next < string(last)) {
+	if ok.More && ((p.has && ok.Next <= p.after) || (has && ok.Next < string(last))) {
 		return code.New(code.Protocol, "list: the broker's page ends at key %.100q, but its continuation key is %.100q", last, ok.Next)
 	}
 	if l.onPage != nil {

@@ -28,7 +28,7 @@ const scatteredFor = time.Second
 // asksAllShards reports whether a read by key must ask every shard, as far as the route knows.
 func (r *route) asksAllShards() bool {
 	refused := r.scattered.Load()
-	return r.info.FirstShards != 0 || refused != nil && time.Since(*refused) < scatteredFor
+	return r.info.FirstShards != 0 || (refused != nil && time.Since(*refused) < scatteredFor)
 }
 
 // whyScattered returns the reason that a key may have records in several shards.
@@ -140,7 +140,7 @@ func (k *Cache) checkOrder(r *route, key string, newest *wire.Entry, candidates 
 		return nil
 	}
 	for _, c := range candidates {
-		if c.entry == nil || c.entry == newest || c.entry.Kind == wire.EntryDeleted && newest.Kind == wire.EntryDeleted {
+		if c.entry == nil || c.entry == newest || (c.entry.Kind == wire.EntryDeleted && newest.Kind == wire.EntryDeleted) {
 			continue
 		}
 		if newest.AppendTime-c.entry.AppendTime < clockDifference.Microseconds() {
@@ -161,7 +161,7 @@ func (k *Cache) checkTransaction(r *route, key string, newest candidate, candida
 		open -= clockDifference.Microseconds() // as in checkOrder
 	}
 	for _, c := range candidates {
-		if c.entry == nil || c.entry == newest.entry || c.entry.Kind == wire.EntryDeleted && newest.entry.Kind == wire.EntryDeleted {
+		if c.entry == nil || c.entry == newest.entry || (c.entry.Kind == wire.EntryDeleted && newest.entry.Kind == wire.EntryDeleted) {
 			continue
 		}
 		if c.entry.AppendTime >= open {
@@ -292,7 +292,7 @@ func (k *Cache) listNewest(ctx context.Context, r *route, o *listOptions, yield 
 			}
 		}
 		e, ok, err := k.valueOf(r, key, candidates)
-		if err != nil || ok && !yield(e) {
+		if err != nil || (ok && !yield(e)) {
 			return err
 		}
 	}

@@ -121,7 +121,7 @@ func TestCacheExtremeTTLs(t *testing.T) {
 		t.Helper()
 		put(t, k, "k", "v", opts...)
 		e, err := k.Get(ctx, "k")
-		if err != nil || want == 0 != e.Expires.IsZero() || want > 0 && e.Expires.Sub(e.AppendTime) != want {
+		if err != nil || want == 0 != e.Expires.IsZero() || (want > 0 && e.Expires.Sub(e.AppendTime) != want) {
 			t.Fatalf("from %v to %v, %v, want %v", e.AppendTime, e.Expires, err, want)
 		}
 	}
@@ -383,7 +383,7 @@ func TestLoopingGetsSurviveCancelledCallers(t *testing.T) {
 				}
 				e, err := k.Get(ctx, key)
 				cancel()
-				if err != nil && !cancels || err == nil && string(e.Value) != key {
+				if (err != nil && !cancels) || (err == nil && string(e.Value) != key) {
 					t.Errorf("get %s: %q, %v", key, e.Value, err)
 					return
 				}

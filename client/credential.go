@@ -78,7 +78,7 @@ func (c *cachedCredential) Token(ctx context.Context) (string, time.Time, error)
 	switch {
 	case token == "":
 		return c.Renew(ctx, token)
-	case fresh || c.down.Load() && !c.rejected.Load():
+	case fresh || (c.down.Load() && !c.rejected.Load()):
 		return token, expires, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, renewalPatience)
@@ -108,7 +108,7 @@ func (c *cachedCredential) Renew(ctx context.Context, old string) (string, time.
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
 	token, expires, err := c.source(ctx)
-	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); err == nil || errors.Is(err, code.Unauthenticated) && !untrusted {
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); err == nil || (errors.Is(err, code.Unauthenticated) && !untrusted) {
 		c.rejected.Store(err != nil)
 	}
 	if err != nil {
@@ -138,7 +138,7 @@ func (c *Client) renews() bool {
 // the token. Otherwise the token's lifetime counts from now.
 func localExpiry(token string, stated, now time.Time) time.Time {
 	life := lifetime(token)
-	if left := stated.Sub(now); life <= 0 || left > 0 && left < life {
+	if left := stated.Sub(now); life <= 0 || (left > 0 && left < life) {
 		return stated
 	}
 	return now.Add(life)

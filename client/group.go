@@ -209,7 +209,7 @@ type command struct {
 
 // begin resolves the queue, and checks that it has the shards.
 func (g *Group) begin(ctx context.Context, op wire.GroupOp, shards []uint32) (*command, *Error) {
-	if g.name != "" || op != wire.GroupCancel && op != wire.GroupReschedule {
+	if g.name != "" || (op != wire.GroupCancel && op != wire.GroupReschedule) {
 		if err := checkGroup(g.q.name, g.name); err != nil {
 			return nil, err
 		}

@@ -220,7 +220,7 @@ func (g *GroupInfo) add(shard uint32, x *wire.GroupInfo) {
 	t.Expired += x.Totals.Expired
 	t.Cancelled += x.Totals.Cancelled
 	t.Lost += x.Totals.Lost
-	t.LostIsUpperBound = t.LostIsUpperBound || x.Totals.Lost > 0 && x.Settings.Filter != nil
+	t.LostIsUpperBound = t.LostIsUpperBound || (x.Totals.Lost > 0 && x.Settings.Filter != nil)
 	t.DeadLettered += x.Totals.Dead
 	t.Redriven += x.Totals.Redriven
 	t.Discarded += x.Totals.Discarded

@@ -29,7 +29,7 @@ func atLimit(err *Error) bool {
 	if err.Code == code.ReadOnly {
 		return true
 	}
-	return err.Code == code.ProducersFull || err.Code == code.TooMany && err.Details.Set.Has(code.DetailLimit)
+	return err.Code == code.ProducersFull || (err.Code == code.TooMany && err.Details.Set.Has(code.DetailLimit))
 }
 
 // stillAtLimit reports whether a set-up that began at start should fail with err.
@@ -67,7 +67,7 @@ func (l *lane) abandons(err *Error, now time.Time) bool {
 // culprit returns the index of the record that caused a batch to be refused. If a full cache names
 // none and the batch holds deletes, the first put is taken, so that the deletes can succeed.
 func culprit(b batch.Batch, err *Error) (index uint64, ok bool) {
-	if index, ok = err.Details.Get(code.DetailIndex); ok || err.Code != code.StorageFull && err.Code != code.TooMany {
+	if index, ok = err.Details.Get(code.DetailIndex); ok || (err.Code != code.StorageFull && err.Code != code.TooMany) {
 		return index, ok
 	}
 	var m batch.Meta

@@ -108,7 +108,7 @@ func firstCause(ctx context.Context, causes []*Error) *Error {
 func (c *Client) outage(ctx context.Context, ask probe, log batch.LogID, shard uint32) *Error {
 	request, response := ask(log, shard)
 	err := c.caller.call(ctx, request, response)
-	if err != nil && (err.Code == code.Quarantined || err.Class != Fatal && !atLimit(err)) {
+	if err != nil && (err.Code == code.Quarantined || (err.Class != Fatal && !atLimit(err))) {
 		return err
 	}
 	return nil

@@ -172,7 +172,7 @@ func parsePosition(token string) (*position, error) {
 		last = int64(shard)
 		p.shards = append(p.shards, shardPosition{uint32(shard), next, generation})
 	}
-	if !ok || len(body) > 0 || compact && p.String() != token { // the checksum omits the prefix
+	if !ok || len(body) > 0 || (compact && p.String() != token) { // the checksum omits the prefix
 		return fail("damaged")
 	}
 	return p, nil

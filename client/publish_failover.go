@@ -91,7 +91,7 @@ func (l *lane) down() bool {
 	if s == nil {
 		return l.p.c.router.Clustered()
 	}
-	return l.health.refused || l.p.c.router.Clustered() && s.conn.SilentFor(silentShard)
+	return l.health.refused || (l.p.c.router.Clustered() && s.conn.SilentFor(silentShard))
 }
 
 // check looks at the lane once. It returns false if the lane is no longer in use.
@@ -199,7 +199,7 @@ func (m *monitor) serves(ctx context.Context, l *lane) bool {
 	ctx, done := m.probes.Next(ctx, l.p.c.router.Waits())
 	defer done()
 	err := l.p.c.askAsPublisher(ctx, probeOf(l.r.info.Log, l.shard), &wire.ProducerLast{})
-	return err == nil || err.Class == Fatal && !shardDown(err) && !connectionFault(err)
+	return err == nil || (err.Class == Fatal && !shardDown(err) && !connectionFault(err))
 }
 
 // resume lets records without a key use the shard again.

@@ -85,7 +85,7 @@ func (p *Publisher) awaitOutgrown(ctx context.Context, info *wire.LogInfo) *Erro
 // checkNamedKey refuses a named publisher's record with a key if the stream has grown. Its old shard
 // would break the key's order, and its new one would make a replay skip or repeat records.
 func (p *Publisher) checkNamedKey(r *route, rec *Record) *Error {
-	if p.cfg.producer == 0 || r.info.FirstShards == 0 && !r.outgrown.Load() {
+	if p.cfg.producer == 0 || (r.info.FirstShards == 0 && !r.outgrown.Load()) {
 		return nil
 	}
 	if _, bound := rec.binding(); !bound {

@@ -280,7 +280,7 @@ func (l *lane) wakeWriter(now time.Time) {
 	// With nothing in flight, no response will wake run. With only abandoned batches in flight, it
 	// may sleep past this record's deadline.
 	asleep := (lineOf(l).Outstanding() == 0 || lineOf(l).Len() == 0) && l.open != nil && l.open.count == 1
-	if !l.awake && (asleep || !lineOf(l).IsUp() || !l.paced && lineOf(l).Ready(now)) && (!l.held || lineOf(l).Unwritten() > 0) {
+	if !l.awake && (asleep || !lineOf(l).IsUp() || (!l.paced && lineOf(l).Ready(now))) && (!l.held || lineOf(l).Unwritten() > 0) {
 		l.signal()
 	}
 }

@@ -67,7 +67,7 @@ func (c *Client) sweepPublishers() {
 	active := c.activePublishers(now)
 	left := len(active)
 	for _, p := range active {
-		due := left > maxActivePublishers || left > fewPublishers && now.Sub(p.use.at) >= publisherIdle
+		due := left > maxActivePublishers || (left > fewPublishers && now.Sub(p.use.at) >= publisherIdle)
 		if !due {
 			return
 		}
@@ -129,7 +129,7 @@ func (p *Publisher) usedStreams() (streams []*publishStream) {
 	for _, r := range p.allRoutes() {
 		for _, l := range r.lanes {
 			l.mu.Lock()
-			if s := l.health.stream; s != nil && !s.draining() && (s.taken > 0 || lineOf(l).Len() == 0 && l.open == nil) {
+			if s := l.health.stream; s != nil && !s.draining() && (s.taken > 0 || (lineOf(l).Len() == 0 && l.open == nil)) {
 				streams = append(streams, s)
 			}
 			l.mu.Unlock()

@@ -129,7 +129,7 @@ func (l *lane) mustPace(now time.Time) bool {
 	}
 	next := l.nextBatch()
 	// Large batches fill the link without a wider window. A sealed one gains nothing by waiting.
-	return next.charged > bulkBatch || next == l.open && now.Before(l.pace.Due())
+	return next.charged > bulkBatch || (next == l.open && now.Before(l.pace.Due()))
 }
 
 // mayTake fits the line's window to the next batch, and reports whether there is one that the window allows.

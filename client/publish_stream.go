@@ -389,7 +389,7 @@ func (l *lane) settles(ticket uint64) bool {
 
 // wakeIfReady wakes run after a response if there is more to write. The caller holds mu.
 func (l *lane) wakeIfReady() {
-	if !l.awake && (l.ended || l.open != nil && !l.held || l.health.stream.draining() || lineOf(l).Unwritten() > 0) {
+	if !l.awake && (l.ended || (l.open != nil && !l.held) || l.health.stream.draining() || lineOf(l).Unwritten() > 0) {
 		l.signal()
 	}
 }

@@ -115,7 +115,7 @@ func TestBatchEndsAtItsBounds(t *testing.T) {
 	release()
 	waitAll(t, fs)
 	for _, got := range b.Publishes() {
-		if got.Count > 10_000 || got.Count > 1 && got.Size > 1<<20 {
+		if got.Count > 10_000 || (got.Count > 1 && got.Size > 1<<20) {
 			t.Errorf("a batch of %d records and %d bytes", got.Count, got.Size)
 		}
 	}
@@ -285,8 +285,8 @@ func TestAbandonedBatchIsSkipped(t *testing.T) {
 		})
 		_, err := p.Publish(within(t), client.Record{Value: []byte("lost")})
 		// It may time out while a response is in flight or, on a slow machine, before it was sent.
-		if e := client.AsError(err); e == nil || e.Code == code.StorageFull && e.Class != client.Refused ||
-			e.Code == code.Timeout && e.Class == client.Fatal {
+		if e := client.AsError(err); e == nil || (e.Code == code.StorageFull && e.Class != client.Refused) ||
+			(e.Code == code.Timeout && e.Class == client.Fatal) {
 			t.Fatalf("error is %v", err)
 		} else if e.Class != client.Refused {
 			return err // an attempt is in flight and could still be stored

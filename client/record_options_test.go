@@ -212,7 +212,7 @@ func TestDuplicateOfAnotherProducer(t *testing.T) {
 			fs = append(fs, second.PublishAsync(ctx, client.Record{DedupID: id}), second.PublishAsync(ctx, client.Record{Value: []byte("x")}))
 		}
 		for i, x := range waitAll(t, fs) {
-			if dup := i%2 == 0; x.Duplicate != dup || dup && x.Offset != a.Offset {
+			if dup := i%2 == 0; x.Duplicate != dup || (dup && x.Offset != a.Offset) {
 				t.Errorf("round %d, %d: %+v, the first is at %d", round, i, x, a.Offset)
 			}
 		}

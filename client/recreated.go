@@ -191,7 +191,7 @@ func (p *Publisher) successor(old *route) *route {
 func (f *flight) requeue(old, next *route) {
 	rehashed := len(next.lanes) > 1 && old.info.Partitioner != next.info.Partitioner
 	resharded := rehashed || len(old.lanes) != len(next.lanes)
-	if f.shardKeyed && resharded || old.ttl.Load().micros != next.info.DefaultTTL {
+	if (f.shardKeyed && resharded) || old.ttl.Load().micros != next.info.DefaultTTL {
 		return
 	}
 	recs, err := f.records(old.builders)

@@ -173,7 +173,7 @@ func (c *caller) callAndNote(ctx context.Context, request, response wire.Frame, 
 			return err
 		}
 		note(err)
-		inDoubt = inDoubt || err.Code != code.NotLeader && err.Code != code.Opening // a lost connection has any class
+		inDoubt = inDoubt || (err.Code != code.NotLeader && err.Code != code.Opening) // a lost connection has any class
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}

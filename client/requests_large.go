@@ -178,7 +178,7 @@ func (c *caller) laneFor(ctx context.Context, target *routing.Target, request wi
 	if listsPages(request) {
 		l.lane.ExpectBulk()
 	}
-	if mayBeLarge(request) || l.largeReads.Load() == 0 && !l.inLargeBody.Load() {
+	if mayBeLarge(request) || (l.largeReads.Load() == 0 && !l.inLargeBody.Load()) {
 		return l, nil
 	}
 	return c.openBeside(ctx, l, laneKey{address: target.Address, kind: smallRequests}), nil
@@ -230,7 +230,7 @@ func (l *requestLane) notifyQueued(corr uint64) {
 	l.mu.Lock()
 	arriving, awaited := l.pending[corr]
 	for other, p := range l.pending {
-		if other >= corr || awaited && arriving.sent.Sub(p.sent) <= reorderWindow {
+		if other >= corr || (awaited && arriving.sent.Sub(p.sent) <= reorderWindow) {
 			queued = append(queued, p.waiter)
 		}
 	}

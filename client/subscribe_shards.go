@@ -139,7 +139,7 @@ func (s *shardState) skip(from, to uint64, reason GapReason) (e entry, ok bool) 
 
 // progress records that no further records below next will be delivered.
 func (s *shardState) progress(next, generation uint64) (e entry, ok bool) {
-	if s.over || next < s.receive || next == s.receive && generation == s.received {
+	if s.over || next < s.receive || (next == s.receive && generation == s.received) {
 		return entry{}, false
 	}
 	s.receive, s.received = next, generation

@@ -385,7 +385,7 @@ func (l *watchLeg) run() {
 		renewable := err.Code == code.Unauthenticated && l.c.renews()
 		if err.Class == Fatal && !renewable {
 			// A failing connection can cause some fatal errors, so those must repeat to count.
-			if strikes++; strikes >= maxStrikes || !connectionFault(err) && err.Code != code.Unauthenticated {
+			if strikes++; strikes >= maxStrikes || (!connectionFault(err) && err.Code != code.Unauthenticated) {
 				statuses = l.end(err)
 			}
 		}

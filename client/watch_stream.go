@@ -403,7 +403,7 @@ func (w *Watch) ease(gone bool) {
 	if w.crowded {
 		w.lane.eases.Add(1)
 	}
-	if !w.crowded && !w.slow || !gone && !w.fold.Eased() {
+	if (!w.crowded && !w.slow) || (!gone && !w.fold.Eased()) {
 		return
 	}
 	w.slow = false

@@ -48,7 +48,7 @@ func TestOneWrongClockExpiresNothing(t *testing.T) {
 					}
 					for _, s := range shards {
 						stamped := s.AppendTime.After(began.Add(-5*time.Second)) && time.Until(s.AppendTime) < 5*time.Second
-						if s.Latest > 0 && !stamped || s.Earliest > 0 && time.Since(began) < life {
+						if (s.Latest > 0 && !stamped) || (s.Earliest > 0 && time.Since(began) < life) {
 							t.Fatalf("%s: %s has %+v", when, log, s)
 						}
 					}

@@ -124,7 +124,7 @@ func (c *InstanceConfig) Validate() error {
 		if c.Dir+c.Postgres+c.PostgresFile != "" {
 			return errors.New("a joined node has no other store")
 		}
-	case (c.Dir == "") == (c.Postgres+c.PostgresFile == "") || c.Postgres != "" && c.PostgresFile != "":
+	case (c.Dir == "") == (c.Postgres+c.PostgresFile == "") || (c.Postgres != "" && c.PostgresFile != ""):
 		return errors.New("exactly one of a data directory, a Postgres URL and a file with that URL is required")
 	case c.Dir == "":
 		if err := c.source().Check(); err != nil {

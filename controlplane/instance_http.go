@@ -182,7 +182,7 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
 		tok, ok := control.BearerToken(r.Header.Get("Authorization"))
 		claims, err := in.issuer.Verify(tok)
-		if ok && (err == nil && claims.MayScrape() || in.store.Access().IsScraper(tok, in.cfg.Wall())) {
+		if ok && ((err == nil && claims.MayScrape()) || in.store.Access().IsScraper(tok, in.cfg.Wall())) {
 			metrics.ServeHTTP(w, r)
 			return
 		}

@@ -60,7 +60,7 @@ func OpenMember(dir string) (*Member, error) {
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return nil, err
-	case json.Unmarshal(b, &m.state) != nil || m.state.Format == memberFormat && m.state.ID == "":
+	case json.Unmarshal(b, &m.state) != nil || (m.state.Format == memberFormat && m.state.ID == ""):
 		return nil, fmt.Errorf("%s is missing or %w", path, catalog.ErrDamaged)
 	case m.state.Format != memberFormat:
 		return nil, fmt.Errorf("%s: %w", path, catalog.ErrNewer)

@@ -122,7 +122,7 @@ func TestIssuerSelectsItsOnlyProvider(t *testing.T) {
 	}
 	expect := func(claims, want string) {
 		t.Helper()
-		if got, err := subjectOf(claims); got != want || want == "" && !errors.Is(err, code.Unauthenticated) {
+		if got, err := subjectOf(claims); got != want || (want == "" && !errors.Is(err, code.Unauthenticated)) {
 			t.Errorf("%s: got %q (%v), want %q", claims, got, err, want)
 		}
 	}

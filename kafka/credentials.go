@@ -214,7 +214,7 @@ func (c *credential) current(ctx context.Context) (issuedToken, error) {
 		if c.failure == nil {
 			return c.latest, nil
 		}
-		if _, denied := errors.AsType[deniedError](c.failure); denied || errors.Is(c.failure, code.Overloaded) && c.latest.text == "" {
+		if _, denied := errors.AsType[deniedError](c.failure); denied || (errors.Is(c.failure, code.Overloaded) && c.latest.text == "") {
 			return issuedToken{}, c.failure // the control plane knows better than the broker's copy
 		}
 	}

@@ -49,8 +49,8 @@ func (c *conn) loggedIn() bool { return c.login.done }
 // trusted reports whether the client may stay idle and send large requests. A client without SASL does not know
 // that its first request logs it in.
 func (c *conn) trusted() bool {
-	implicit := c.srv.dev() || c.login.certificate != nil && c.login.certificate.mapped
-	return c.loggedIn() || implicit && !c.login.urgent
+	implicit := c.srv.dev() || (c.login.certificate != nil && c.login.certificate.mapped)
+	return c.loggedIn() || (implicit && !c.login.urgent)
 }
 
 // deniedError is a failed login that the client should not retry. The client sees only this text, and the log

@@ -69,7 +69,7 @@ func (c *conn) handshake(r *request, out *kmsg.SASLHandshakeResponse) error {
 	mechanism := r.Request.(*kmsg.SASLHandshakeRequest).Mechanism
 	renews := c.login.session > 0 && mechanism == c.login.mechanism && out.Version > 0 // KIP-368
 	switch {
-	case c.srv.dev() || c.login.step != expectHandshake || c.loggedIn() && !renews:
+	case c.srv.dev() || c.login.step != expectHandshake || (c.loggedIn() && !renews):
 		out.ErrorCode = errcode.IllegalSaslState
 		return errors.New("the connection needs no SASL handshake")
 	case !slices.Contains(out.SupportedMechanisms, mechanism):

@@ -91,7 +91,7 @@ func logOf(g *groupstore.Group, topicName string) string {
 // deleted reports whether the log of a partition is certainly gone. Its name may be in use again.
 func (o *Operator) deleted(ctx context.Context, log string, p groupstore.Partition) bool {
 	info, err := o.brokers.Lookup(ctx, log)
-	return errors.Is(err, code.NotFound) || err == nil && info.Log != p.Log
+	return errors.Is(err, code.NotFound) || (err == nil && info.Log != p.Log)
 }
 
 func (o *Operator) boundsOf(ctx context.Context, log string, p groupstore.Partition) (wire.OffsetsOk, error) {

@@ -107,7 +107,7 @@ func (c *conn) read(ctx context.Context, r *request) error {
 	a, known := c.srv.apis[key]
 	switch {
 	// A client may try an ApiVersions that is too new. It gets an error that lists the versions.
-	case !known || version < a.minVersion || version > a.maxVersion && key != kmsg.ApiVersions.Int16():
+	case !known || version < a.minVersion || (version > a.maxVersion && key != kmsg.ApiVersions.Int16()):
 		return protocol.Refuse("%s (key %d) version %d is not supported", kmsg.NameForKey(key), key, version)
 	case size > a.maxSize:
 		return protocol.Refuse("%s of %d bytes exceeds the limit of %d", kmsg.NameForKey(key), size, a.maxSize)

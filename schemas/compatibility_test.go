@@ -17,7 +17,7 @@ func checkChanges(t *testing.T, format schemas.Format, changes []change) {
 	t.Helper()
 	for _, c := range changes {
 		problems := schemas.Backward.Check(parse(t, format, c.next), parse(t, format, c.earlier))
-		if (len(problems) == 0) != (c.want == "") || c.want != "" && !strings.HasPrefix(problems[0].String(), c.want) {
+		if (len(problems) == 0) != (c.want == "") || (c.want != "" && !strings.HasPrefix(problems[0].String(), c.want)) {
 			t.Errorf("from %.300s\nto %.300s\ngot %q, want %q", c.earlier, c.next, problems, c.want)
 		}
 	}

@@ -89,7 +89,7 @@ func Create(o Options) (*Disk, error) {
 		return nil, fmt.Errorf("create log %s: %w", l.o.Dir, err)
 	}
 	for _, name := range names {
-		if _, suffix, ok := segment.ParseName(name); ok && suffix == segment.Suffix || name == GapsName {
+		if _, suffix, ok := segment.ParseName(name); (ok && suffix == segment.Suffix) || name == GapsName {
 			return nil, fmt.Errorf("create log %s: its directory already contains %s: %w", l.o.Dir, name, ErrExist)
 		}
 	}

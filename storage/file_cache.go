@@ -94,7 +94,7 @@ func (f *Files) acquire(key fileKey, open func() (vfs.File, error)) (*handle, er
 func (f *Files) add(key fileKey, h *handle, since *uint64) {
 	var out []*handle
 	f.mu.Lock()
-	if _, ok := f.open[key]; ok || since != nil && *since != f.forgot {
+	if _, ok := f.open[key]; ok || (since != nil && *since != f.forgot) {
 		out = append(out, h)
 	} else {
 		f.open[key] = f.recent.PushFront(&openFile{key, h})

@@ -29,7 +29,7 @@ func (l *Disk) flush() (uint64, error) {
 		target, offset = s.Base, s.BaseOffset // until it is complete, recovery would drop the whole segment
 	}
 	flushed, err := l.flushed, l.usable()
-	if err != nil || flushed >= target && !l.journaled || s == nil || s.h == nil {
+	if err != nil || (flushed >= target && !l.journaled) || s == nil || s.h == nil {
 		l.mu.Unlock()
 		return flushed, err
 	}

@@ -91,7 +91,7 @@ func (l *Disk) noteFlush(force bool) {
 		at = l.o.Clock.Now()
 		force = force || at.Sub(l.noted.at) >= flushNoteInterval
 	}
-	if n.Length <= l.noted.length || !force && l.o.Clock != nil {
+	if n.Length <= l.noted.length || (!force && l.o.Clock != nil) {
 		return
 	}
 	// A stale note is safe, and the next flush tries again.

@@ -60,7 +60,7 @@ func ReadGaps(fsys vfs.FS, dir string) ([]Gap, error) {
 		return nil, fmt.Errorf("read %s: unsupported format version %d: %w", name, f.Format, ErrNewerFormat)
 	}
 	for i, g := range f.Gaps {
-		if g.ToSequence < g.FromSequence || g.ToOffset < g.FromOffset || i > 0 && g.FromSequence < f.Gaps[i-1].ToSequence {
+		if g.ToSequence < g.FromSequence || g.ToOffset < g.FromOffset || (i > 0 && g.FromSequence < f.Gaps[i-1].ToSequence) {
 			return nil, &CorruptError{File: name, Sequence: g.FromSequence, Offset: g.FromOffset, Reason: "the gaps recorded by repairs are out of order"}
 		}
 	}

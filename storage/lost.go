@@ -132,7 +132,7 @@ func (d *Dir) addLost(name, suffix string, prepare func() (string, error)) (stri
 	if err != nil {
 		return "", err
 	}
-	if suffix == TailSuffix && u.Tails >= u.Limit || suffix == "" && u.Copies >= u.Limit {
+	if (suffix == TailSuffix && u.Tails >= u.Limit) || (suffix == "" && u.Copies >= u.Limit) {
 		return "", ErrLostFull
 	}
 	lost := path.Join(d.path, LostName)

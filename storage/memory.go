@@ -84,7 +84,7 @@ func (m *Memory) admit(batches []batch.Batch) error {
 	for _, b := range batches {
 		size += int64(len(b))
 		own := !b.HasOffsets() || b.IsExpired()
-		if limit := bound; !own && size > limit || size > bound+controlReserve {
+		if limit := bound; (!own && size > limit) || size > bound+controlReserve {
 			return fmt.Errorf("memory log holds %d of %d bytes: %w", m.bytes, bound, ErrFull)
 		}
 	}

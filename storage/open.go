@@ -67,7 +67,7 @@ func OpenFromNote(o Options, replay Replayer) (*Disk, Report, error) {
 	r := opening{l: l, replay: replay, progress: newProgress(l.log)}
 	if err := r.open(); err != nil {
 		r.release()
-		if _, damaged := errors.AsType[*CorruptError](err); r.note != nil || damaged && r.hasNote {
+		if _, damaged := errors.AsType[*CorruptError](err); r.note != nil || (damaged && r.hasNote) {
 			l.removeNoteFile()
 		}
 		return nil, Report{}, fmt.Errorf("open log %s: %w", o.Dir, err)
@@ -254,7 +254,7 @@ func (r *opening) bounds() (floor, stop uint64, err error) {
 		}
 		floor, r.l.noted.length = max(floor, note.Floor(r.l.gaps)), note.Length
 	}
-	if to == nil || r.cut != nil && *r.cut < *to {
+	if to == nil || (r.cut != nil && *r.cut < *to) {
 		to = r.cut
 	}
 	if to == nil {

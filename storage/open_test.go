@@ -399,7 +399,7 @@ func TestHugeSizesOnDisk(t *testing.T) {
 				t.Errorf("size %v at %d: %d bytes were allocated", size, pos, grown)
 			}
 			var damage *storage.CorruptError
-			if pos == at[0] && !errors.As(err, &damage) || pos != at[0] && (err != nil || report.Tail == nil || report.Tail.Pos != int64(pos)) {
+			if (pos == at[0] && !errors.As(err, &damage)) || (pos != at[0] && (err != nil || report.Tail == nil || report.Tail.Pos != int64(pos))) {
 				t.Errorf("size %v at %d: %+v, %v", size, pos, report, err)
 			}
 			if d != nil {

@@ -104,7 +104,7 @@ func (l *Disk) readFile(base, seq uint64, pos int64, maxBytes int) (batches []ba
 func (l *Disk) mayOwn(f vfs.File, size int64, base uint64) bool {
 	b, _ := segment.NewWindow(f, size, 1).Bytes(0, segment.HeaderSize) // empty after an error
 	h, err := segment.ParseHeader(b)
-	return err == nil && h == l.header(base) || err != nil && !errors.Is(err, ErrNewerFormat)
+	return (err == nil && h == l.header(base)) || (err != nil && !errors.Is(err, ErrNewerFormat))
 }
 
 // Replacement builds a new file for a damaged or missing sealed segment, from batches that
@@ -218,7 +218,7 @@ func (r *Replacement) Add(batches []batch.Batch) error {
 		s.Next, s.NextOffset, s.Generation, s.LastTime = r.cursor.Sequence, r.cursor.Offset, b.Generation(), b.AppendTime()
 		s.Size, data = s.Size+int64(len(b)), append(data, b...)
 	}
-	r.ended = s.Next == r.limit || len(batches) == 0 && s.Next > s.Base
+	r.ended = s.Next == r.limit || (len(batches) == 0 && s.Next > s.Base)
 	_, err := writeAt(r.file, data, pos)
 	if err == nil && (r.ended || s.Size-r.flushed >= replacementFlushBytes) {
 		r.flushed, err = s.Size, r.file.Sync()

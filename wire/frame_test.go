@@ -160,13 +160,13 @@ func TestSupported(t *testing.T) {
 	for typ := range 256 {
 		h := Header{Type: Type(typ)}
 		err := h.Supported()
-		if Type(typ).Known() != (err == nil) || err != nil && !errors.Is(err, code.Unsupported) {
+		if Type(typ).Known() != (err == nil) || (err != nil && !errors.Is(err, code.Unsupported)) {
 			t.Errorf("type %d: %v", typ, err)
 		}
 		for bit := range 8 {
 			h.Flags = 1 << bit
 			known := h.Flags&Type(typ).flags() != 0
-			if err := h.Supported(); known != (err == nil) || err != nil && !errors.Is(err, code.Unsupported) {
+			if err := h.Supported(); known != (err == nil) || (err != nil && !errors.Is(err, code.Unsupported)) {
 				t.Errorf("type %d with flag %#x: %v", typ, h.Flags, err)
 			}
 			if f := newFrame(Type(typ)); f != nil && !known && !errors.Is(ParseFrame(h, f, nil), code.Unsupported) {
@@ -188,7 +188,7 @@ func TestEncodingDoesNotAllocate(t *testing.T) {
 	}
 	for _, f := range []Frame{&Publish{}, &Published{}, &Deliver{}, &Progress{}, &Gap{}, &Subscribe{}, &DeliverSlice{}, &Commit{}, &Messages{}, &Settled{}, &Flow{}} {
 		for _, s := range samples() {
-			if x, ok := s.frame.(*Subscribe); s.frame.Type() != f.Type() || ok && x.Flags() != 0 { // it copies its strings
+			if x, ok := s.frame.(*Subscribe); s.frame.Type() != f.Type() || (ok && x.Flags() != 0) { // it copies its strings
 				continue
 			}
 			body, h := s.frame.Append(nil), headerOf(t, s)

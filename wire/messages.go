@@ -132,7 +132,7 @@ func (f *Messages) ParseFlags(flags uint8, body []byte) error {
 	f.Attempts = f.Attempts[:0]
 	for n := c.count(messageAttemptSize); n > 0 && c.err == nil; n-- {
 		a := MessageAttempt{Index: c.u32(), Attempt: c.u32()}
-		if last := len(f.Attempts) - 1; a.Attempt < 2 || last >= 0 && a.Index <= f.Attempts[last].Index {
+		if last := len(f.Attempts) - 1; a.Attempt < 2 || (last >= 0 && a.Index <= f.Attempts[last].Index) {
 			c.fail(ErrValue)
 		}
 		f.Attempts = append(f.Attempts, a)

@@ -305,7 +305,7 @@ func (c *cursor) derives(into []Derive) []Derive {
 	}
 	for ; n > 0 && c.err == nil; n-- {
 		x := Derive{Record: c.u32(), Op: DeriveOp(c.enum(uint8(OpAddInitialTTL)))}
-		if last := len(into) - 1; x.Op == 0 || last >= 0 && x.Record <= into[last].Record {
+		if last := len(into) - 1; x.Op == 0 || (last >= 0 && x.Record <= into[last].Record) {
 			c.fail(ErrValue)
 		}
 		into = append(into, x)

@@ -83,7 +83,7 @@ func TestQueueFrameListsAreBounded(t *testing.T) {
 				t.Fatal(err)
 			}
 			err = ParseFrame(h, newFrame(f.Type()), raw[HeaderSize:])
-			if f == c.most && err != nil || f == c.over && !errors.Is(err, ErrValue) {
+			if (f == c.most && err != nil) || (f == c.over && !errors.Is(err, ErrValue)) {
 				t.Errorf("%s, %d bytes: %v", c.name, h.Size, err)
 			}
 		}

@@ -82,7 +82,7 @@ func (h Holder) Replaces(other Holder) bool {
 	if h.Shard != other.Shard || other.Epoch == 0 {
 		return false
 	}
-	return h.Generation > other.Generation || h.Generation == other.Generation && h.Epoch > other.Epoch
+	return h.Generation > other.Generation || (h.Generation == other.Generation && h.Epoch > other.Epoch)
 }
 
 const startSize = 4 + 1 + 8 + 8

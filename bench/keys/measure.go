@@ -86,7 +86,7 @@ func (m *measurer) open(ctx context.Context, keys int) (time.Duration, error) {
 	k := m.node.Client.Cache(cache)
 	for {
 		_, err := k.Get(ctx, load.Key(0, m.keySize))
-		if err == nil || keys == 0 && errors.Is(err, client.ErrNotFound) {
+		if err == nil || (keys == 0 && errors.Is(err, client.ErrNotFound)) {
 			break
 		}
 		if ctx.Err() != nil || errors.Is(err, client.ErrNotFound) {

@@ -54,7 +54,7 @@ func runStandby(ctx context.Context, args []string, out, errOut io.Writer) (err 
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	if min(b.mbit, b.copyMiB, b.dataMiB, int64(b.duration/time.Second)) < 1 || b.transport != "quic" && b.transport != "tls" {
+	if min(b.mbit, b.copyMiB, b.dataMiB, int64(b.duration/time.Second)) < 1 || (b.transport != "quic" && b.transport != "tls") {
 		return errors.New("want positive sizes, a -duration of at least 1s, and -transport quic or tls")
 	}
 	l, err := newLink(netem.Link{Delay: b.rtt / 2, Rate: b.mbit * 1e6})

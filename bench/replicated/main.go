@@ -73,7 +73,7 @@ func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 	if err := fs.Parse(args[1:]); err != nil {
 		return err
 	}
-	if b.n < 1 || b.n < 10 && args[0] != "logs" || b.idle <= 0 {
+	if b.n < 1 || (b.n < 10 && args[0] != "logs") || b.idle <= 0 {
 		return errors.New("-n must be at least 10 (1 for logs) and -idle above 0")
 	}
 	if strings.HasPrefix(args[0], "tier-") {

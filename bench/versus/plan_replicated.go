@@ -254,7 +254,7 @@ func (p planner) againstBaseline(rows []row, binary string) []row {
 				pair.Claims = append(pair.Claims, overKafka(r.ID))
 				continue
 			}
-			if !c.job.Node && !c.hasBaseline || !c.cost && !slices.Contains([]string{"/s", "MB/s"}, c.Unit) {
+			if (!c.job.Node && !c.hasBaseline) || (!c.cost && !slices.Contains([]string{"/s", "MB/s"}, c.Unit)) {
 				continue
 			}
 			old := c

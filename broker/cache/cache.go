@@ -49,7 +49,7 @@ func absentOf(s values) absent {
 }
 
 func (a *absent) is(e *keyindex.Entry) bool {
-	return e.Until != 0 && e.Until <= a.now || e.Sequence < a.sequence || !e.Carried && e.Offset < a.offset
+	return (e.Until != 0 && e.Until <= a.now) || e.Sequence < a.sequence || (!e.Carried && e.Offset < a.offset)
 }
 
 // reading is a view of a shard's keys. Its results reflect offset asOf or a later one.

@@ -260,7 +260,7 @@ func (f *feed) finish(end *wire.End) {
 			f.w.told(why)
 		}
 	}
-	if f.sub.Flush() != nil || end == nil && !retired {
+	if f.sub.Flush() != nil || (end == nil && !retired) {
 		f.w.fail(code.New(code.Closed, "writing to the watch's client failed"))
 	}
 	for x := range f.watches {

@@ -126,7 +126,7 @@ func (b *bench) sameEntry(e *wire.Entry, key string, kind wire.EntryKind) {
 		b.t.Fatalf("%q is %+v, want %+v, present %v", key, e, v, ok)
 	case kind == wire.EntryValue && (string(e.Value) != v.value || e.Value == nil || e.AppendTime == 0 || e.Generation == 0):
 		b.t.Fatalf("%q is %+v, want %+v", key, e, v)
-	case v.expires.IsZero() != (e.Expires == 0) || e.Expires != 0 && e.Expires != v.expires.UnixMicro():
+	case v.expires.IsZero() != (e.Expires == 0) || (e.Expires != 0 && e.Expires != v.expires.UnixMicro()):
 		b.t.Fatalf("%q expires at %d, want %v", key, e.Expires, v.expires)
 	}
 }

@@ -165,7 +165,7 @@ func (c *client) frame(h wire.Header, body []byte) {
 		f := parsed(c, h, body, &wire.WatchEnd{})
 		c.ends = append(c.ends, *f)
 		for id, x := range c.watches {
-			if id == f.ID || f.ID == 0 && x.watched != nil && x.watched.Shard == f.Shard {
+			if id == f.ID || (f.ID == 0 && x.watched != nil && x.watched.Shard == f.Shard) {
 				x.ended = true
 			}
 		}

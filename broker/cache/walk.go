@@ -49,7 +49,7 @@ func prefixOf(f wire.Filter) (prefix string, all bool) {
 // page examines up to looked keys, and calls each for those that match and have a value. It reports
 // whether more keys may follow.
 func (w *walk) page(r *reading, looked int, each func(key string, e keyindex.Entry)) (more bool) {
-	if w.filter.Kind == wire.FilterExact || w.filter.Kind == wire.FilterPattern && w.prefix == w.filter.Value {
+	if w.filter.Kind == wire.FilterExact || (w.filter.Kind == wire.FilterPattern && w.prefix == w.filter.Value) {
 		if w.hasAfter && w.after >= w.filter.Value {
 			return false
 		}

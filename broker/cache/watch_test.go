@@ -127,7 +127,7 @@ func (x *folded) settled(t *testing.T, id uint64, start wire.WatchStart, offset 
 	is := map[string]string{}
 	var due []change
 	for _, y := range log {
-		if !x.filter.Matches([]byte(y.key)) || !snapshot && y.offset < from {
+		if !x.filter.Matches([]byte(y.key)) || (!snapshot && y.offset < from) {
 			continue
 		}
 		if delete(is, y.key); !y.null {

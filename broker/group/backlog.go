@@ -106,7 +106,7 @@ func (b *backlog) putBack(it item) {
 
 // giveTurn queues a key for delivery unless it is locked, empty or already queued.
 func (b *backlog) giveTurn(key uint64, x *keyed) {
-	if x.inTurn || x.items.empty() || b.g.settings.OrderByKey && x.busy > 0 {
+	if x.inTurn || x.items.empty() || (b.g.settings.OrderByKey && x.busy > 0) {
 		return
 	}
 	x.inTurn = true

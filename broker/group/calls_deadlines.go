@@ -119,7 +119,7 @@ func (d *callDeadlines) of(g *Group, offset uint64) int64 {
 
 // forgetDeleted removes the runs of which the log has no message.
 func (d *callDeadlines) forgetDeleted(log *logView) {
-	if d.first(span{0, log.start}) == nil || log.relocated != nil && !log.relocated.Ready() {
+	if d.first(span{0, log.start}) == nil || (log.relocated != nil && !log.relocated.Ready()) {
 		return
 	}
 	var kept []deadlineRun

@@ -163,7 +163,7 @@ func (s *Groups) replier(name string, found repliers, offset uint64, key []byte)
 // OthersSelect reports whether a group other than the one that replies selects a planned call.
 func (s *Groups) OthersSelect(c batch.Call, key []byte) bool {
 	first, several := s.env.router.selecting(c.Offset, key)
-	return several || first != nil && first.id != c.Group
+	return several || (first != nil && first.id != c.Group)
 }
 
 // At tells the groups the sequence and the append time (us) of the batch that they are given next outside

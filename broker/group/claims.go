@@ -262,7 +262,7 @@ func (t *claimTable) fail(offset uint64, c claim, due int64, reason batch.DeadRe
 	limit := g.settings.MaxAttempts
 	t.endWith(offset, c)
 	g.restoreOnRollback()
-	if reason == batch.DeadRejected || limit > 0 && attempts >= limit {
+	if reason == batch.DeadRejected || (limit > 0 && attempts >= limit) {
 		g.freeLater(c.key)
 		g.add(batch.Dead{
 			Group: g.id, Offset: offset, Attempts: attempts, Reason: reason, At: g.env.asOf, AppendTime: c.appended, Key: c.key,

@@ -105,7 +105,7 @@ func (c *delayIndex) turn() {
 		c.reviewAt = 0
 		c.align()
 	}
-	if due || c.aligned && c.canBorrow() {
+	if due || (c.aligned && c.canBorrow()) {
 		c.advance()
 	}
 	c.plan()

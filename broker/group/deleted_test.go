@@ -13,7 +13,7 @@ func TestDepthLeavesOutOffsetsThatRepairsDeleted(t *testing.T) {
 		s := randomGroups(rand.New(rand.NewPCG(seed, 1)), end)
 		s.Bounds(start, end)
 		s.Repaired([]Span{{0, 40}, {100, 150}, {120, 160}, {200, 200}, {290, 400}})
-		deleted := func(o uint64) bool { return o >= start && o < 40 || o >= 100 && o < 160 || o >= 290 }
+		deleted := func(o uint64) bool { return (o >= start && o < 40) || (o >= 100 && o < 160) || o >= 290 }
 		outstanding := map[uint64]bool{}
 		for _, g := range s.groups.byID {
 			for o := range uint64(end) {

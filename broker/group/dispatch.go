@@ -25,7 +25,7 @@ func (g *Group) held() Held {
 		return HeldDead
 	case g.work != nil && !g.work.loader.loaded, g.awaitsOrphans():
 		return HeldOpening
-	case len(g.parked) >= g.env.limits.Parked || g.work != nil && g.work.loader.parkedOnly:
+	case len(g.parked) >= g.env.limits.Parked || (g.work != nil && g.work.loader.parkedOnly):
 		return HeldParked
 	case g.work != nil && g.work.loader.atRangeLimit():
 		return HeldRanges

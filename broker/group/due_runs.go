@@ -81,7 +81,7 @@ func (d *dueRuns) add(offset uint64, due int64) {
 
 // drop removes the runs that are due at a time (us), and those that end at or below an offset.
 func (d *dueRuns) drop(now int64, below uint64) {
-	if len(d.pages) == 0 || d.soonest > now && d.pages[0].runs[0].to() > below {
+	if len(d.pages) == 0 || (d.soonest > now && d.pages[0].runs[0].to() > below) {
 		return
 	}
 	kept := d.pages[:0]

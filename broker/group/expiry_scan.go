@@ -62,7 +62,7 @@ func (s *expiryScan) scanFrom(offset uint64) {
 // blocked reports whether a pass must wait for a scan, for the index of relocated messages, or for the
 // read-only mode to end.
 func (s *expiryScan) blocked() bool {
-	return s.env.readOnly || s.scanner.running() || s.env.log.relocated != nil && !s.env.log.relocated.Ready()
+	return s.env.readOnly || s.scanner.running() || (s.env.log.relocated != nil && !s.env.log.relocated.Ready())
 }
 
 // beginIfDue begins a pass when it is time.
@@ -208,7 +208,7 @@ func (s *expiryScan) settleExpired() {
 			}
 			continue
 		}
-		if s.groups.byID[g.id] != g || !g.outstanding(it.offset) || g.work != nil && g.claimed(it.offset) {
+		if s.groups.byID[g.id] != g || !g.outstanding(it.offset) || (g.work != nil && g.claimed(it.offset)) {
 			continue
 		}
 		if g.undecided(it.offset) { // its filter has changed since

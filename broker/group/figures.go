@@ -34,7 +34,7 @@ func (g *Group) count(i *Info) {
 	i.Uncounted = !complete && waiting > 0
 	i.Unrouted = g.filtered() && g.passed.gap(g.routedEnd()) < g.env.log.end
 	// A record's TTL outlasts its own delay, so only a ready or a parked message can have expired.
-	i.Expiring = parkedExpired || i.Ready > 0 && g.env.expiries.lapsed(g.env.asOf, g.passed.gap)
+	i.Expiring = parkedExpired || (i.Ready > 0 && g.env.expiries.lapsed(g.env.asOf, g.passed.gap))
 	// Nothing delays or claims a skipped offset, so it counts as ready.
 	i.Sparse = i.Ready > 0 && g.firstMessage(0) < g.env.log.unlistedBelow
 	i.Exact = !i.Uncounted && !i.Unrouted && !i.Expiring && !i.Sparse

@@ -163,7 +163,7 @@ func (h *delayed) len() int { return len(h.items) }
 
 func (h *delayed) less(i, j int) bool {
 	a, b := &h.items[i], &h.items[j]
-	return a.due < b.due || a.due == b.due && a.offset < b.offset
+	return a.due < b.due || (a.due == b.due && a.offset < b.offset)
 }
 
 func (h *delayed) push(it item) {

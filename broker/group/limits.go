@@ -166,7 +166,7 @@ func (l *loader) limitParked() {
 	if l.parkedOnly {
 		count, bytes = count-count/8, bytes-bytes/8
 	}
-	over := len(g.parked) >= count || len(g.parked) >= minLookAhead && g.env.memory.parked.Load() >= bytes
+	over := len(g.parked) >= count || (len(g.parked) >= minLookAhead && g.env.memory.parked.Load() >= bytes)
 	if over != l.parkedOnly {
 		l.parkedOnly = over
 		g.reload()

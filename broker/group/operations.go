@@ -42,7 +42,7 @@ func (g *Group) update(x *Command) *code.Error {
 	fewerAttempts := settings.MaxAttempts != 0 && (g.settings.MaxAttempts == 0 || settings.MaxAttempts < g.settings.MaxAttempts)
 	// Messages that were prefetched without a throttle would start regardless of it.
 	throttled := e.Settings.Throttle != nil && g.settings.Throttle == nil
-	if fewerAttempts || throttled || settings.AckWait != g.settings.AckWait || settings.Paused && !g.settings.Paused {
+	if fewerAttempts || throttled || settings.AckWait != g.settings.AckWait || (settings.Paused && !g.settings.Paused) {
 		g.revision++
 		g.undo.note(func() { g.revision++ })
 	}
@@ -226,7 +226,7 @@ func (g *Group) checkRouted(x *Command) *code.Error {
 		_, known := x.MessageKeys[offset]
 		return !known && offset < g.env.log.end && g.undecided(offset)
 	}
-	if parks || x.Op == Cancel && slices.ContainsFunc(x.Offsets, lacksKey) {
+	if parks || (x.Op == Cancel && slices.ContainsFunc(x.Offsets, lacksKey)) {
 		return errRouting(g)
 	}
 	return nil

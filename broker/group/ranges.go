@@ -37,7 +37,7 @@ func (r *ranges) total() uint64 { return r.low + r.count }
 func (r *ranges) end() uint64 { return max(r.above.last().to, r.low) }
 
 func (r *ranges) has(offset uint64) bool {
-	return offset < r.low || r.above.n > 0 && r.above.floor(offset).has(offset)
+	return offset < r.low || (r.above.n > 0 && r.above.floor(offset).has(offset))
 }
 
 // next is the first offset at or above this one that is in the set; MaxUint64 when none is.

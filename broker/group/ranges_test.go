@@ -96,7 +96,7 @@ func checkRanges(t *testing.T, r *ranges, bits []bool, rng *rand.Rand) {
 	}
 	last := span{}
 	for s := range r.all() {
-		if s.from >= s.to || last.to > 0 && s.from <= last.to {
+		if s.from >= s.to || (last.to > 0 && s.from <= last.to) {
 			t.Fatalf("range %v is empty or not separate from the previous range %v", s, last)
 		}
 		last = s

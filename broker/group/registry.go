@@ -106,7 +106,7 @@ func (r *registry) activate(g *Group) {
 
 // deactivate frees a group's delivery state unless it has consumers or was recently inspected.
 func (r *registry) deactivate(g *Group) {
-	if w := g.work; w == nil || len(w.dispatcher.consumers) > 0 || w.lookedAt != 0 && r.env.asOf < w.lookedAt+LookKept {
+	if w := g.work; w == nil || len(w.dispatcher.consumers) > 0 || (w.lookedAt != 0 && r.env.asOf < w.lookedAt+LookKept) {
 		return
 	}
 	r.env.awake.remove(g)

@@ -82,7 +82,7 @@ func (r *router) listUnfiltered(g *Group, listed bool) {
 // selecting returns a group that would receive a new message, or nil, and whether there are more.
 func (r *router) selecting(offset uint64, key []byte) (first *Group, several bool) {
 	found := func(g *Group) {
-		several = several || first != nil && first != g
+		several = several || (first != nil && first != g)
 		first = g
 	}
 	for _, g := range r.unfiltered[:min(len(r.unfiltered), 2)] {

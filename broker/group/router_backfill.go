@@ -108,10 +108,10 @@ func (r *router) routeRelocated() bool {
 	below := span{0, log.start}
 	needed := r.keepsUnmatched() && below.has(r.unmatched.unknown.from) && !r.unmatched.unknown.empty()
 	for _, g := range r.waiting {
-		needed = needed || g.mayRoute() && below.has(g.unrouted.from)
+		needed = needed || (g.mayRoute() && below.has(g.unrouted.from))
 	}
 	keyed, relocates := log.relocated.(KeyedCarried)
-	if !needed || log.relocated != nil && (!relocates || !keyed.KeysReady()) {
+	if !needed || (log.relocated != nil && (!relocates || !keyed.KeysReady())) {
 		return false
 	}
 	groups := r.begin(below)

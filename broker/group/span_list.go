@@ -94,7 +94,7 @@ func (l *spanList) set(x span) {
 		return
 	}
 	switch {
-	case l.n == 0 || index == pageSpans && page == len(l.pages)-1:
+	case l.n == 0 || (index == pageSpans && page == len(l.pages)-1):
 		l.pages = append(l.pages, []span{x})
 	case len(l.pages[page]) == pageSpans:
 		spans := l.pages[page]

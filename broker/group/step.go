@@ -105,7 +105,7 @@ func (s *Groups) Due(at int64) bool {
 }
 
 // Wants reports whether [Groups.Turn] has work at the given time.
-func (s *Groups) Wants(at int64) bool { return s.env.dirty || s.wake != 0 && s.wake <= at }
+func (s *Groups) Wants(at int64) bool { return s.env.dirty || (s.wake != 0 && s.wake <= at) }
 
 // Turn expires claims and messages, requests scans and delivers messages, within a step. It appends
 // entries only if mayAppend is true.

@@ -142,7 +142,7 @@ func (r *reaper) mayDelete(at int64) bool { return r.imminent && r.reviewDue(at)
 // turn reviews the groups if that is due.
 func (r *reaper) turn(mayAppend bool) {
 	// A deletion must follow its review at once, or a stall could come between them.
-	if !r.reviewDue(r.env.asOf) || r.imminent && !mayAppend {
+	if !r.reviewDue(r.env.asOf) || (r.imminent && !mayAppend) {
 		return
 	}
 	if late := r.env.asOf-r.reviewAt > maxReviewDelay; late || r.env.timeHeld || r.env.mark < r.env.stalled {
@@ -160,7 +160,7 @@ func (r *reaper) turn(mayAppend bool) {
 			abandoned = append(abandoned, g)
 			continue
 		}
-		r.imminent = r.imminent || g.lifetime.left <= maxReviewInterval && !g.lifetime.renewed
+		r.imminent = r.imminent || (g.lifetime.left <= maxReviewInterval && !g.lifetime.renewed)
 		r.plan(g)
 	}
 	slices.SortFunc(abandoned, func(a, b *Group) int { return cmp.Compare(a.id, b.id) })

@@ -32,7 +32,7 @@ type timedRuns struct {
 // full reports whether no run may be added. Half of the budget is left for deliveries.
 func (t *timedRuns) full() bool {
 	memory := t.env.memory
-	return len(t.list) >= maxTimedRuns || len(t.list) >= minLookAhead && memory.Used() >= memory.limit/2
+	return len(t.list) >= maxTimedRuns || (len(t.list) >= minLookAhead && memory.Used() >= memory.limit/2)
 }
 
 // add adds a message after all others, unless it has neither a TTL nor a running delay.

@@ -68,5 +68,5 @@ func (h *Host) inDoubt(a brokerapi.Assignment, l *control.Log) bool {
 	}
 	defer h.disk.BeginRecovery()()
 	end, err := h.store.StoredEnd(a.Ref(), l)
-	return err != nil || end.Length > 0 && end.Generation < a.Replication.CompleteSince
+	return err != nil || (end.Length > 0 && end.Generation < a.Replication.CompleteSince)
 }

@@ -101,7 +101,7 @@ func (t TierConfig) access() brokerapi.StoreAccess {
 // StoreSuspect reports whether this broker fails to change the store, or a live peer cannot use it. It is
 // safe for concurrent use, and does not block.
 func (h *Host) StoreSuspect() bool {
-	return h.TierStats().Failure != nil || h.cluster != nil && h.cluster.PeerLacksStore()
+	return h.TierStats().Failure != nil || (h.cluster != nil && h.cluster.PeerLacksStore())
 }
 
 // SurveyTier searches the store for objects that belong to no shard, until ctx ends. [Host.TierStats]

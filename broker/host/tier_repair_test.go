@@ -113,7 +113,7 @@ func TestRepairAfterAFetchLosesOnlyTheOpenSegment(t *testing.T) {
 				t.Fatalf("the second call fetched %+v, %v", f, err)
 			}
 			r, err := inspect.Repair(x.FS, dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow))
-			if err != nil || len(r.Losses) != losses || losses > 0 && r.Losses[0].FromOffset != intact {
+			if err != nil || len(r.Losses) != losses || (losses > 0 && r.Losses[0].FromOffset != intact) {
 				t.Fatalf("the repair lost %+v, %v; want only the offsets from %d", r, err, intact)
 			}
 			for range 2 {

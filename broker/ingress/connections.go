@@ -85,7 +85,7 @@ func (c *conn) releaseConnection() {
 // default tenant holds the operators' keys, so only operators administer it.
 func (l *lane) mayAdminister(tenant string) error {
 	claims := l.conn.claims.Load()
-	if claims.Operator() || tenant != "" && tenant != control.DefaultTenant && claims.Administers(tenant) {
+	if claims.Operator() || (tenant != "" && tenant != control.DefaultTenant && claims.Administers(tenant)) {
 		return nil
 	}
 	return code.New(code.PermissionDenied, "the token does not grant admin on these connections")

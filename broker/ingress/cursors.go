@@ -180,7 +180,7 @@ func (d *deletion) shardDone(err *code.Error, repeat bool) {
 	if fresh {
 		d.lane.conn.srv.holders.End(d.of.Log, d.of.Name, code.New(code.Deleted, "the durable subscription %q was deleted", d.of.Name))
 	}
-	if failed == nil || deleted && errors.Is(failed, code.NotFound) {
+	if failed == nil || (deleted && errors.Is(failed, code.NotFound)) {
 		d.finish(nil)
 		d.lane.send(d.corr, &wire.Done{})
 		return

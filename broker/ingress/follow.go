@@ -168,7 +168,7 @@ func (r *routeFeed) changes() (out []byte, withheld bool) {
 		}
 		next := &wire.Routes{Log: id, MapVersion: m.Version()}
 		granted := r.lane.mayLookup(rl, found) == nil
-		withheld = withheld || found && !granted
+		withheld = withheld || (found && !granted)
 		switch {
 		case granted:
 			next.Shards = routesOf(rl)

@@ -363,7 +363,7 @@ func (l *lane) mayLookup(rl *router.Log, found bool) error {
 	if _, err := l.mayReadOf(claims, rl, found); err == nil {
 		return nil
 	}
-	if l.allowOrManage(rl, found, token.Consume) == nil || found && claims.ConsumeLimits(rl.Name) != nil {
+	if l.allowOrManage(rl, found, token.Consume) == nil || (found && claims.ConsumeLimits(rl.Name) != nil) {
 		return nil
 	}
 	if !errors.Is(err, code.PermissionDenied) {

@@ -84,7 +84,7 @@ func (s *Server) declareAfterReview(ctx context.Context, m *router.Map, target *
 		at := home(key)
 		return at != target.Ref.Shard && (!made || slices.Contains(missing, at))
 	}
-	if made && len(missing) == 0 || !anyKey(b, unaware) {
+	if (made && len(missing) == 0) || !anyKey(b, unaware) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, placementTimeout+relayTimeout)

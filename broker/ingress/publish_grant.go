@@ -94,7 +94,7 @@ func (l *lane) mayAdd(m *router.Map, f *wire.Publish, b batch.Batch) error {
 	}
 	claims := l.publishes.claims
 	rl, _ := m.ByID(router.LogID(f.Log)) // mayPublish has found it
-	if isCache(rl) && claims.Allows(token.Read, rl.Name) || claims.AllowsKey(token.Subscribe, rl.Name, nil) {
+	if (isCache(rl) && claims.Allows(token.Read, rl.Name)) || claims.AllowsKey(token.Subscribe, rl.Name, nil) {
 		return nil
 	}
 	var meta batch.Meta

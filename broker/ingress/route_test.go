@@ -193,7 +193,7 @@ func TestTokenGraceAppliesOnlyDuringAnOutage(t *testing.T) {
 			t.Fatal(err)
 		}
 		hosttest.Eventually(t, "the connection to end", func() bool { return c.Err() != nil })
-		if lived := time.Since(began); !errors.Is(c.Err(), code.Unauthenticated) || !current && lived < grace {
+		if lived := time.Since(began); !errors.Is(c.Err(), code.Unauthenticated) || (!current && lived < grace) {
 			t.Errorf("current = %v: closed after %v with %v", current, lived, c.Err())
 		}
 	}

@@ -203,7 +203,7 @@ func TestFrameWalk(t *testing.T) {
 				t.Errorf("%s: %s without a token: %v", name, x.request.Type(), err)
 			}
 			got, want := foreign(x.request, x.response), foreign(absent[i].request, x.response)
-			if !errors.Is(got, code.NotFound) && !isDenied(got) || want == nil || got.Error() != want.Error() {
+			if (!errors.Is(got, code.NotFound) && !isDenied(got)) || want == nil || got.Error() != want.Error() {
 				t.Errorf("%s: %s from another tenant: %v; for a missing log: %v", name, x.request.Type(), got, want)
 			}
 		}

@@ -99,7 +99,7 @@ func (u *catchUp) acknowledged(now time.Duration, received uint64) {
 	u.timed = timedAppend{}
 	trip := max(now-t.at, time.Microsecond)
 	// At the smallest window the copy itself queues nothing, so the path has become slower.
-	if u.shortest == 0 || trip < u.shortest || t.minimal && u.window == minCopyWindow {
+	if u.shortest == 0 || trip < u.shortest || (t.minimal && u.window == minCopyWindow) {
 		u.shortest = trip
 	}
 	allowed := u.shortest + u.shortest/4 + copyQueueing

@@ -18,7 +18,7 @@ import (
 // setChangeDue reports whether [Core.Advance] would change the replica set.
 func (c *Core) setChangeDue() bool {
 	set := c.assigned.Replication
-	return c.mayApply(set.Proposal) || set.Changing && c.leader.adopted
+	return c.mayApply(set.Proposal) || (set.Changing && c.leader.adopted)
 }
 
 // changeSet writes the leader's next assignment, if one is due, and reports whether it tried.

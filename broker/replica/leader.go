@@ -273,7 +273,7 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 	if log.Lazy {
 		flushTo = log.Flushed // followers flush whenever the leader has
 	}
-	if f.flushTo != flushTo || c.Established() && f.start != log.Start {
+	if f.flushTo != flushTo || (c.Established() && f.start != log.Start) {
 		f.announced = false // worth an append without batches
 	}
 	for f.sent-f.received < uint64(c.cfg.Window) && (f.next < log.End.Length || !f.announced) {

@@ -51,7 +51,7 @@ const (
 )
 
 // IsResponse reports whether messages of this kind travel to the broker that dialed the session.
-func (k Kind) IsResponse() bool { return Pong <= k && k <= Refuse || k == Ballot || k == Stored }
+func (k Kind) IsResponse() bool { return (Pong <= k && k <= Refuse) || k == Ballot || k == Stored }
 
 // Election is the part of a [Message] that concerns elections. It is shared and must not be modified.
 type Election struct {

@@ -163,7 +163,7 @@ func (c *Core) refusingBallot(now time.Duration, env Env, generation uint64) bal
 		Assignment: c.record.Assignment,
 		Absent:     !c.counts(),
 		Restarted:  !c.caughtUp,
-		Unfit:      self.Unfit || self.NotReady || now < c.election.unfitUntil || self.LacksStore && c.peerHasStore(env),
+		Unfit:      self.Unfit || self.NotReady || now < c.election.unfitUntil || (self.LacksStore && c.peerHasStore(env)),
 		Damaged:    self.Damaged,
 	}
 }

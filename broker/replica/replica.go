@@ -203,7 +203,7 @@ func (c *Core) Report(hb *brokerapi.Heartbeat) {
 
 // earliest returns the earlier of two times, where zero means never.
 func earliest(a, b time.Duration) time.Duration {
-	if a == 0 || b != 0 && b < a {
+	if a == 0 || (b != 0 && b < a) {
 		return b
 	}
 	return a

@@ -77,7 +77,7 @@ func (w *cacheRun) check(*rapid.T) {
 			}
 			have, has = string(r.Value), true
 		}
-		if has != ok || ok && have != want {
+		if has != ok || (ok && have != want) {
 			w.t.Fatalf("%s: the index gives %q (present %v), a replay of the log gives %q (present %v)", key, have, has, want, ok)
 		}
 	}

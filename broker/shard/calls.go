@@ -145,7 +145,7 @@ func (q *groupDriver) outcomeFor(ev *AwaitCall) (*batch.Outcome, *code.Error) {
 		return &batch.Outcome{State: batch.CallLost, Reason: "the shard lost the message in a failure"}, nil
 	}
 	o, known := q.groups.Outcome(ev.Offset)
-	if !known || o.Owner != ev.Owner && !ev.AnyOwner { // one error, so that a caller cannot detect the calls of others
+	if !known || (o.Owner != ev.Owner && !ev.AnyOwner) { // one error, so that a caller cannot detect the calls of others
 		return nil, code.New(code.NotFound, "no outcome is kept: the message is no call of this credential, or the time to keep its reply has passed, "+
 			"or a trim or a limit of the log has deleted it").
 			With(code.DetailIndex, 0) // it concerns the message, not the log

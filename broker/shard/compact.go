@@ -151,7 +151,7 @@ func (c *compactor) compactOldest(now int64, tick Tick, eff *Effects) {
 // replay would otherwise resurrect a record that was just overwritten or deleted. The response
 // waits for all pending batches, since they may be why a record was omitted.
 func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
-	if c.log.lost != nil || !c.keys.ready() && !c.cfg.KeepUnsettled {
+	if c.log.lost != nil || (!c.keys.ready() && !c.cfg.KeepUnsettled) {
 		err := c.log.lost
 		if err == nil {
 			err = code.New(code.Opening, "the shard's key index is not ready").Retry(keysSoon)
@@ -204,7 +204,7 @@ func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64, needed,
 		if r.TTL > 0 && r.AppendTime+r.TTL.Microseconds() <= c.log.at(now) && !held(r.Offset) {
 			return false
 		}
-		return needed(r.Offset) && (place == sequence || place == 0 && r.Offset >= c.log.start.Offset)
+		return needed(r.Offset) && (place == sequence || (place == 0 && r.Offset >= c.log.start.Offset))
 	}
 	n, known := c.keys.newest(r.Key)
 	if r.Value == nil { // any newer record of the key replaces its tombstone
@@ -301,7 +301,7 @@ func (c *compactor) liveBytes() int64 {
 func Deletes(x *keyindex.Index, key []byte, offset, sequence uint64) bool {
 	_, replaced := x.Get(key)
 	x.AscendRelocated(offset, func(at keyindex.Relocated) bool {
-		replaced = replaced || at.Offset == offset && at.Sequence > sequence
+		replaced = replaced || (at.Offset == offset && at.Sequence > sequence)
 		return false
 	})
 	return !replaced

@@ -85,7 +85,7 @@ func (w *register) newest(key []byte) (n newestRecord) {
 
 func (w *register) version(key []byte, at int64) (uint64, newestRecord) {
 	n := w.newest(key)
-	if !n.some || n.gone || n.offset < w.core.View().Start.Offset || n.until != 0 && n.until <= at {
+	if !n.some || n.gone || n.offset < w.core.View().Start.Offset || (n.until != 0 && n.until <= at) {
 		return 0, n
 	}
 	return n.offset + 1, n
@@ -280,7 +280,7 @@ func (w *register) build() {
 	if b := w.asked(); b != nil {
 		start := w.core.View().Start.Sequence
 		for _, x := range w.batches[:min(int(b.Until), len(w.batches))] {
-			if x.Sequence() < b.From || x.Sequence() < start && rapid.Bool().Draw(w.t, "dropped") {
+			if x.Sequence() < b.From || (x.Sequence() < start && rapid.Bool().Draw(w.t, "dropped")) {
 				continue
 			}
 			if err := b.Add(x); err != nil {

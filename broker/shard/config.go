@@ -82,7 +82,7 @@ func (cfg *Config) replicated() bool { return len(cfg.Replicas) > 0 }
 
 // hasWeakDurability reports whether a crash or a failover can remove committed records.
 func (cfg *Config) hasWeakDurability() bool {
-	return cfg.Fsync != FsyncAlways && !cfg.Memory || cfg.replicated() && cfg.Rule < AckQuorum
+	return (cfg.Fsync != FsyncAlways && !cfg.Memory) || (cfg.replicated() && cfg.Rule < AckQuorum)
 }
 
 func (cfg *Config) setDefaults() {

@@ -180,7 +180,7 @@ func (d *derivation) add(r *batch.Record, is batch.Record, until int64, found bo
 			r.TTL = time.Duration(until-d.at) * time.Microsecond
 		}
 	}
-	if delta > 0 && have > math.MaxInt64-delta || delta < 0 && have < math.MinInt64-delta {
+	if (delta > 0 && have > math.MaxInt64-delta) || (delta < 0 && have < math.MinInt64-delta) {
 		return code.New(code.NotANumber, "the key %.100q holds %d: adding %d would overflow 64 bits, so nothing was added", r.Key, have, delta)
 	}
 	have += delta

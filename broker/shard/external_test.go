@@ -27,7 +27,7 @@ func TestExternalSequenceIsStoredOnce(t *testing.T) {
 		sequence := 1 + step/4 + rng.Uint64N(shard.ExternalSpan)
 		a := l.external(7, sequence, 0)
 		first, repeated := offsets[sequence]
-		if a.Err != nil || a.Ack.Duplicate != repeated || repeated && a.Ack.BaseOffset != first {
+		if a.Err != nil || a.Ack.Duplicate != repeated || (repeated && a.Ack.BaseOffset != first) {
 			t.Fatalf("sequence %d, stored before: %v at %d; got %+v, %v", sequence, repeated, first, a.Ack, a.Err)
 		}
 		offsets[sequence] = a.Ack.BaseOffset

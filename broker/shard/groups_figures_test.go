@@ -249,7 +249,7 @@ func (m *figuresModel) check() group.Info {
 		}
 	}})
 	i := m.info()
-	if i.Ready < ready || i.Ready+i.Delayed != ready+delayed || i.Exact && i.Ready != ready {
+	if i.Ready < ready || i.Ready+i.Delayed != ready+delayed || (i.Exact && i.Ready != ready) {
 		m.t.Fatalf("want %d ready and %d delayed, got %+v", ready, delayed, i)
 	}
 	return i

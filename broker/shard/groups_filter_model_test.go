@@ -51,8 +51,8 @@ func (m *filterModel) release() {
 	for offset, key := range m.keys {
 		selected, owed := false, false
 		for _, g := range m.groups {
-			selected = selected || g != nil && g.selects(uint64(offset), key)
-			owed = owed || g != nil && m.owes(g, uint64(offset))
+			selected = selected || (g != nil && g.selects(uint64(offset), key))
+			owed = owed || (g != nil && m.owes(g, uint64(offset)))
 		}
 		if selected && !owed {
 			m.released[uint64(offset)] = true

@@ -30,7 +30,7 @@ func TestFailedScanIsRetriedWithBackoff(t *testing.T) {
 				c, removed = r.join(), removed+1
 			}
 		}
-		if max(scans[true], scans[false]) > 20 || cause == code.Quarantined && removed < 290 {
+		if max(scans[true], scans[false]) > 20 || (cause == code.Quarantined && removed < 290) {
 			t.Errorf("%v: %v scans and %d removed consumers in five minutes", cause, scans, removed)
 		}
 		r.slow, r.now = false, r.now+60_000_000

@@ -206,7 +206,7 @@ func (q *groupDriver) deleteSettledCopies() {
 
 // needsPlaces reports whether the shard keeps the index of relocated messages.
 func (q *groupDriver) needsPlaces() bool {
-	return q.cfg.KeepUnsettled || q.cfg.KeepNewest && (q.groups.Len() > 0 || q.places.held)
+	return q.cfg.KeepUnsettled || (q.cfg.KeepNewest && (q.groups.Len() > 0 || q.places.held))
 }
 
 // awaitsPlaces reports whether the log's start must stay. The groups would take each relocated message that the
@@ -246,7 +246,7 @@ func (q *groupDriver) learnPlaces(now int64, eff *Effects) {
 	// A cache's next compaction relies on the copies of an unfinished one, so the index must have those too.
 	settled := q.cfg.KeepUnsettled && q.log.horizon.offset >= q.log.start.Offset
 	if !p.wantsAll && rowsOf(p).Len() == 0 && (p.ready || empty || settled) {
-		p.unread = p.unread || !p.ready && q.log.ceiling > q.log.start.Offset
+		p.unread = p.unread || (!p.ready && q.log.ceiling > q.log.start.Offset)
 		p.ready, p.keyed = true, p.wantsKeys
 		if p.keyed {
 			q.groups.Known()
@@ -277,7 +277,7 @@ func (q *groupDriver) placesBuilt(now int64, ev PlacesBuilt) {
 	p.build = nil
 	if ev.Err != nil {
 		p.again = now + placesAgain
-		if !p.ready || p.wantsKeys && !p.keyed {
+		if !p.ready || (p.wantsKeys && !p.keyed) {
 			q.groups.Unreadable(ev.Err)
 		} else if ev.Err.Code == code.Quarantined { // damage elsewhere must not stop compaction
 			p.unread, p.wantsAll = false, false

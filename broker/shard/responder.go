@@ -110,7 +110,7 @@ func (r *responder) respondEarly(committing uint64, eff *Effects) {
 	for i := range r.log.pending {
 		e := &r.log.pending[i]
 		sequence := e.batch.Sequence()
-		early := e.level == AckNone || e.level < r.log.cfg.Rule && sequence >= committing
+		early := e.level == AckNone || (e.level < r.log.cfg.Rule && sequence >= committing)
 		if e.waiting && early && sequence < r.log.durable.reach(e.level) {
 			e.waiting = false
 			eff.Answers = append(eff.Answers, Answer{To: e.to, Ack: r.ack(e, false)})

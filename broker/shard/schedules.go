@@ -37,7 +37,7 @@ type dueSchedule struct {
 }
 
 func (a dueSchedule) before(b dueSchedule) bool {
-	return a.next < b.next || a.next == b.next && a.name < b.name
+	return a.next < b.next || (a.next == b.next && a.name < b.name)
 }
 
 // schedules is a shard's table of schedules. It pushes their ticks by these rules (Q11):

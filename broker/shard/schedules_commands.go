@@ -368,7 +368,7 @@ func (t *schedules) fillPage(now int64, ev *ListSchedules) {
 	page, size := &ev.Page, int64(0)
 	limit := min(cmp.Or(ev.Limit, maxSchedulePage), maxSchedulePage)
 	namesOf(t).Ascend(ev.After, func(name string, _ struct{}) bool {
-		if name == ev.After || ev.Visible != nil && !ev.Visible(name) {
+		if name == ev.After || (ev.Visible != nil && !ev.Visible(name)) {
 			return true
 		}
 		if len(page.Schedules) == limit || size >= maxSchedulePageBytes {

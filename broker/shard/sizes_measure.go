@@ -100,7 +100,7 @@ func (s *sizes) plan(now int64, live *group.LiveSet, readings []reading) *Measur
 		i := (first + k) % len(s.blocks)
 		b, r := &s.blocks[i], readings[i]
 		paced := b.tried || r.live.Count == b.count()
-		if r.exact || paced && s.paidAt > now {
+		if r.exact || (paced && s.paidAt > now) {
 			continue
 		}
 		if paced {

@@ -92,7 +92,7 @@ func (c *Core) OverrunSlots(segments []Segment, free int64) []KafkaProducer {
 		overLimit := c.cfg.MaxBytes > 0 && (kept-OverrunAllowance)/2 > c.cfg.MaxBytes
 		// Each shard stops when it keeps as much as is left, so any number of them leave some space.
 		endangersDisk := p.HoldsRetention && kept > max(free, 0)
-		return p.Slot.State != batch.SlotOpen || !overLimit && !endangersDisk
+		return p.Slot.State != batch.SlotOpen || (!overLimit && !endangersDisk)
 	})
 }
 

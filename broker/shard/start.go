@@ -153,7 +153,7 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 		if t.Offset == c.log.nextOffset && rolled {
 			to.Sequence = segment
 		}
-		if t.Offset == c.log.nextOffset && c.log.segment.records || purges && !rolled {
+		if (t.Offset == c.log.nextOffset && c.log.segment.records) || (purges && !rolled) {
 			// The newest segment is never deleted, so roll it to free its space.
 			to.Sequence = c.log.length
 			c.log.checkpoint(now, eff)

@@ -119,7 +119,7 @@ func (t *versionedMap[K, V]) cut(at uint64) {
 // settle stores a row, or deletes it if it is empty or holds only a removal, which must be
 // committed.
 func (t *versionedMap[K, V]) settle(key K, row []version[V]) {
-	if len(row) == 0 || len(row) == 1 && row[0].gone {
+	if len(row) == 0 || (len(row) == 1 && row[0].gone) {
 		delete(t.rows, key)
 		return
 	}

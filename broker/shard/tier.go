@@ -274,7 +274,7 @@ func (c *compactor) applyLocalLimits(now int64, tick Tick, eff *Effects) {
 		}
 		old := c.cfg.LocalMaxAge > 0 && now-s.LastAppendTime > c.cfg.LocalMaxAge.Microseconds()
 		surplus := c.cfg.LocalMaxBytes > 0 && total >= c.cfg.LocalMaxBytes // at least the limit remains
-		due := tick.DiskFull || tick.Pressure != NoPressure || (old || surplus) && !tick.StaleLimits
+		due := tick.DiskFull || tick.Pressure != NoPressure || ((old || surplus) && !tick.StaleLimits)
 		// The release of a transaction reads only files, so its staged batches stay local.
 		if !due || !c.log.hasRow(s) || !c.mayDeleteBelow(next.BaseSequence) {
 			break

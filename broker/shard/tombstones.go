@@ -23,7 +23,7 @@ func (seq *sequencer) notePass(now int64) {
 	if seq.hold.active { // the retention would count from too early a time
 		return
 	}
-	if kept == 0 || seq.start.Offset == 0 || n > 0 && seq.passes[n-1].Offset >= seq.start.Offset {
+	if kept == 0 || seq.start.Offset == 0 || (n > 0 && seq.passes[n-1].Offset >= seq.start.Offset) {
 		return
 	}
 	// Forgetting a pass is safe, because a later one covers its offsets.
@@ -32,7 +32,7 @@ func (seq *sequencer) notePass(now int64) {
 	}
 	seq.passes = append(seq.passes, batch.Pass{Offset: seq.start.Offset, Time: at})
 	// A shorter retention may have made the passes more frequent.
-	for len(seq.passes) > batch.MaxPasses || len(seq.passes) > 1 && at-seq.passes[1].Time >= kept {
+	for len(seq.passes) > batch.MaxPasses || (len(seq.passes) > 1 && at-seq.passes[1].Time >= kept) {
 		seq.passes = slices.Delete(seq.passes, 0, 1)
 	}
 }
@@ -57,7 +57,7 @@ func (h *ReclaimHead) RetainsTombstoneOf(origin batch.Origin, offset uint64, app
 	if appended <= h.expiredUntil && h.settings.cleanup.covers(origin) {
 		return false
 	}
-	return h.KeepsTombstone(appended) || h.TombstonesAfter != 0 && offset >= h.tombstonesFrom
+	return h.KeepsTombstone(appended) || (h.TombstonesAfter != 0 && offset >= h.tombstonesFrom)
 }
 
 // RetainsExpiries reports whether [ReclaimHead.RetainsTombstoneOf] also covers the tombstones of expiries.
@@ -95,7 +95,7 @@ type Deletions struct {
 // Add notes the tombstones of a committed batch.
 func (d *Deletions) Add(b batch.Batch) error {
 	// An expiry replaces nothing, because Kafka consumers do not receive a silent one.
-	if b.IsExpired() || !b.HasOffsets() && !b.IsCarried() {
+	if b.IsExpired() || (!b.HasOffsets() && !b.IsCarried()) {
 		return nil
 	}
 	var m batch.Meta

@@ -39,7 +39,7 @@ func (u *unlogged) has(at int64, request [12]byte, attempt uint32) bool {
 	}
 	newer, inNewer := u.newer[request]
 	older, inOlder := u.older[request]
-	return inNewer && newer >= attempt || inOlder && older >= attempt
+	return (inNewer && newer >= attempt) || (inOlder && older >= attempt)
 }
 
 // copyRequest identifies the refusals of a write. It differs from [writeRequest], under which the refused
@@ -58,7 +58,7 @@ func (t *verdicts) fenceCopies(now int64, p *Publish, refusal *code.Error, eff *
 	}
 	// The verdicts of a polled lock must not displace records, including the lock itself. They must also
 	// leave disk space and verdicts for retries.
-	noSpace := t.log.cfg.MaxBytes > 0 && !t.log.cfg.KeepNewest || t.log.full || t.crowded(now)
+	noSpace := (t.log.cfg.MaxBytes > 0 && !t.log.cfg.KeepNewest) || t.log.full || t.crowded(now)
 	request := copyRequest(p)
 	switch v := t.latest[request]; {
 	case v != nil && v.Outcome >= p.attempt():

@@ -74,7 +74,7 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 		return false, err
 	}
 	start := p.shard.View().Start
-	if p.replay.page != nil || p.next < start.Offset && p.shard.Compacted() && !s.feed {
+	if p.replay.page != nil || (p.next < start.Offset && p.shard.Compacted() && !s.feed) {
 		return true, s.replayRelocated(ctx, p)
 	}
 	if p.next < start.Offset || p.seq < start.Sequence { // a trim may begin the log inside a batch

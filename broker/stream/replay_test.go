@@ -149,7 +149,7 @@ func (r *replayer) step() (more bool) {
 	told := r.lane.Told(t)
 	*r.lane = hosttest.Lane{}
 	for _, x := range told {
-		if x.To < r.next || x.Type == wire.TypeDeliverSlice && x.From < r.next {
+		if x.To < r.next || (x.Type == wire.TypeDeliverSlice && x.From < r.next) {
 			t.Fatalf("at offset %d, got %s for %d to %d", r.next, x.Type, x.From, x.To)
 		}
 		if x.Type == wire.TypeGap {

@@ -30,14 +30,14 @@ func startCaches(t *testing.T) *Client {
 			case len(problems) > 0:
 				problem(w, code.BadRequest)
 				return
-			case spec.Name == "orders" || have != nil && (have.TTL != control.Duration(l.TTL) || have.MaxKeys != l.MaxKeys):
+			case spec.Name == "orders" || (have != nil && (have.TTL != control.Duration(l.TTL) || have.MaxKeys != l.MaxKeys)):
 				problem(w, code.AlreadyExists)
 				return
 			case have == nil:
 				c := control.NewCache(&l)
 				c.Version, have = 1, &c
 			}
-		case have == nil || r.URL.Path != prefix && r.URL.Path != prefix+"/"+have.Name:
+		case have == nil || (r.URL.Path != prefix && r.URL.Path != prefix+"/"+have.Name):
 			problem(w, code.NotFound)
 			return
 		case r.Method == http.MethodPatch:

@@ -30,14 +30,14 @@ func startQueues(t *testing.T) *Client {
 			case len(problems) > 0:
 				problem(w, code.BadRequest)
 				return
-			case spec.Name == "sessions" || have != nil && have.MaxAge != control.Duration(l.MaxAge):
+			case spec.Name == "sessions" || (have != nil && have.MaxAge != control.Duration(l.MaxAge)):
 				problem(w, code.AlreadyExists)
 				return
 			case have == nil:
 				q := control.NewQueue(&l)
 				q.Version, have = 1, &q
 			}
-		case have == nil || r.URL.Path != prefix && r.URL.Path != prefix+"/"+have.Name:
+		case have == nil || (r.URL.Path != prefix && r.URL.Path != prefix+"/"+have.Name):
 			problem(w, code.NotFound)
 			return
 		case r.Method == http.MethodPatch:

@@ -167,7 +167,7 @@ func (r *run) rounds(ctx context.Context) error {
 		return fmt.Errorf("before the first fault: %w", err)
 	}
 	for next := range schedule(&r.cfg) {
-		if !r.pause(calm) || len(r.report.Faults) > 0 && time.Since(r.report.began) >= r.cfg.Duration {
+		if !r.pause(calm) || (len(r.report.Faults) > 0 && time.Since(r.report.began) >= r.cfg.Duration) {
 			break
 		}
 		if err := r.sampleUsage(ctx); err != nil {

@@ -94,7 +94,7 @@ func (c *Config) Resolve() error {
 		return err
 	}
 	switch entries, err := os.ReadDir(c.Dir); {
-	case len(entries) > 0 || err != nil && !errors.Is(err, os.ErrNotExist):
+	case len(entries) > 0 || (err != nil && !errors.Is(err, os.ErrNotExist)):
 		return fmt.Errorf("%s is not a new or empty directory", c.Dir)
 	case c.Duration <= 0 || c.Duration > MaxDuration:
 		return fmt.Errorf("a run must last more than 0 and at most %v minutes", MaxDuration.Minutes())

@@ -49,7 +49,7 @@ func (t target) killAllControlPlanes(ctx context.Context) (string, error) {
 // clients reach.
 func (r round) mustServe() bool {
 	others := slices.DeleteFunc(slices.Clone(r.kinds), func(k kind) bool { return k.outage })
-	return len(others) < len(r.outage)+len(r.kinds) && (len(others) == 0 || len(others) == 1 && !others[0].alone && !others[0].blocksClients)
+	return len(others) < len(r.outage)+len(r.kinds) && (len(others) == 0 || (len(others) == 1 && !others[0].alone && !others[0].blocksClients))
 }
 
 // outlast waits for progress while the round's faults last. If an outage preceded them, it then ends

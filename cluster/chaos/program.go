@@ -195,7 +195,7 @@ func (p *program) Check(ctx context.Context) (found []error) {
 	}
 	status, _ := state.Sys().(syscall.WaitStatus)
 	terminated := status.Signal() == syscall.SIGTERM || state.ExitCode() == 128+int(syscall.SIGTERM)
-	if expected := state.Success() || asked && terminated; !expected {
+	if expected := state.Success() || (asked && terminated); !expected {
 		found = append(found, p.failure(fmt.Sprint("the program ended with ", state)))
 	}
 	found = append(found, p.journal.Check(ctx, p.client)...)

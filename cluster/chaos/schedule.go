@@ -28,16 +28,16 @@ func (r round) rand() *rand.Rand { return rand.New(rand.NewPCG(r.seed, 0)) }
 // deck returns the kinds of fault that the run has.
 func (c *Config) deck() []kind {
 	return slices.DeleteFunc(kinds(), func(k kind) bool {
-		return len(c.Faults) > 0 && !slices.Contains(c.Faults, k.name) ||
-			k.name == local.Postgres && c.Store != local.Postgres ||
-			k.standby && !c.Standby ||
-			k.tier && !c.Tiered ||
-			k.site && !c.SecondSite ||
-			k.kafka && !c.hasKafkaClients() ||
-			k.separate && c.Store == local.Joined ||
-			k.joined && c.Store != local.Joined ||
-			k.links && c.noLinks != nil ||
-			c.Leaks && !keepsBrokersRunning(k.name)
+		return (len(c.Faults) > 0 && !slices.Contains(c.Faults, k.name)) ||
+			(k.name == local.Postgres && c.Store != local.Postgres) ||
+			(k.standby && !c.Standby) ||
+			(k.tier && !c.Tiered) ||
+			(k.site && !c.SecondSite) ||
+			(k.kafka && !c.hasKafkaClients()) ||
+			(k.separate && c.Store == local.Joined) ||
+			(k.joined && c.Store != local.Joined) ||
+			(k.links && c.noLinks != nil) ||
+			(c.Leaks && !keepsBrokersRunning(k.name))
 	})
 }
 

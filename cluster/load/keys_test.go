@@ -43,7 +43,7 @@ func TestRandomPuts(t *testing.T) {
 				t.Errorf("key %q", key)
 			}
 		}
-		if len(f.values) != 10 || f.keys[0] == Key(0, 32) && f.keys[1] == Key(1, 32) && f.keys[2] == Key(2, 32) {
+		if len(f.values) != 10 || (f.keys[0] == Key(0, 32) && f.keys[1] == Key(1, 32) && f.keys[2] == Key(2, 32)) {
 			t.Errorf("%d keys, %q first", len(f.values), f.keys[:3])
 		}
 	})

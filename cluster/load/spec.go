@@ -253,7 +253,7 @@ func (s *Spec) Validate() error {
 	must(s.Messages == 0 || s.Duration == 0, "--messages and --duration cannot be used together")
 	must(s.Warmup >= 0, "--warmup %v: want 0s or more", s.Warmup)
 	must(s.Rate >= 0 && s.Rate <= 1e8, "--rate %v: want 0 (as fast as possible) to 100,000,000", s.Rate)
-	must(s.Workload != Sub || s.Duration == 0 && s.Rate == 0, "--duration and --rate do not apply to sub, which reads --messages as fast as possible")
+	must(s.Workload != Sub || (s.Duration == 0 && s.Rate == 0), "--duration and --rate do not apply to sub, which reads --messages as fast as possible")
 	errs = append(append(errs, s.validateKeys()...), s.validateQueue()...)
 	errs = append(errs, s.validateCareful())
 	must(s.Shards >= 1, "--shards %d: want 1 or more", s.Shards)

@@ -123,7 +123,7 @@ func (s *Spec) validateKeys() (errs []error) {
 	must(s.Pace >= 0 && s.Pace <= time.Minute, "--pace %v: want more than 0s, and 1m at most", s.Pace)
 	must(s.Subscribers == 0, "--subscribers %d: use --watchers for a cache", s.Subscribers)
 	must(s.Watchers == 0 || s.Workload != Get, "--watchers %d: does not apply to get", s.Watchers)
-	must(s.Pace == 0 || s.Workload == Put && s.Watchers > 0, "--pace %v: applies only to put with --watchers", s.Pace)
+	must(s.Pace == 0 || (s.Workload == Put && s.Watchers > 0), "--pace %v: applies only to put with --watchers", s.Pace)
 	if s.Workload != Watch {
 		must(s.Watch == "", "--watch %s: applies only to the watch workload", s.Watch)
 		return errs

@@ -53,9 +53,9 @@ func (s *Spec) validateQueue() (errs []error) {
 	must(s.MaxInFlight >= 1 && s.MaxInFlight <= 100_000, "--max-in-flight %d: want 1 to 100,000", s.MaxInFlight)
 	must(s.Connections >= 0 && s.Connections <= s.Consumers, "--connections %d: want 1 to --consumers, which is %d", s.Connections, s.Consumers)
 	must(s.Keys >= 0 && s.Keys <= 10_000_000 && (s.Keys == 0 || s.Workload == Work), "--keys %d: want 1 to 10,000,000, and for work only", s.Keys)
-	must(s.Keys == 0 || s.KeySize >= defaultKeySize && s.KeySize <= 1024, "--key-size %d: want %d to 1024", s.KeySize, defaultKeySize)
+	must(s.Keys == 0 || (s.KeySize >= defaultKeySize && s.KeySize <= 1024), "--key-size %d: want %d to 1024", s.KeySize, defaultKeySize)
 	must(!s.Ordered || s.Keys > 0, "--ordered requires --keys")
-	must(s.Workload != Work || s.Duration == 0 && s.Rate == 0, "--duration and --rate do not apply to work, which consumes --messages as fast as possible")
+	must(s.Workload != Work || (s.Duration == 0 && s.Rate == 0), "--duration and --rate do not apply to work, which consumes --messages as fast as possible")
 	must(s.Subscribers == 0 && s.Watchers == 0, "--subscribers and --watchers do not apply to a queue; use --consumers")
 	return errs
 }

@@ -142,7 +142,7 @@ func (c *Cluster) cut(from string, others []string, both bool) error {
 		}
 		p, _ := a.(*process)
 		q, _ := b.(*process)
-		if p == nil || q == nil || p == q || p.faults == "" && q.faults == "" || from == Gateway || to == Gateway {
+		if p == nil || q == nil || p == q || (p.faults == "" && q.faults == "") || from == Gateway || to == Gateway {
 			return fmt.Errorf("partition %s from %s: want two brokers, or a broker and a control plane", from, to)
 		}
 		if links = append(links, link{p, q}); both {

@@ -101,7 +101,7 @@ func (c *Cluster) checkVoters(nodes []control.NodeDocument) error {
 			voters++
 		}
 	}
-	if voters%2 == 0 || voters < 5 && staying >= voters+2 {
+	if voters%2 == 0 || (voters < 5 && staying >= voters+2) {
 		return fmt.Errorf("%d of %d nodes vote on the catalog", voters, staying)
 	}
 	return nil

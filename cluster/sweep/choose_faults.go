@@ -37,7 +37,7 @@ func (p *profile) firstPass(selected selection) (pass []fault) {
 		log := f
 		log.Shard = tap.AnyShard
 		shards[log]++
-		if f.action == pause && shards[log] > 1 || shards[log] > firstPassShards {
+		if (f.action == pause && shards[log] > 1) || shards[log] > firstPassShards {
 			continue
 		}
 		occurrences := p.work.choose(f.operation, min(2, p.counts[f.operation]))

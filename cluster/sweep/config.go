@@ -81,7 +81,7 @@ func (c *Config) Validate() error {
 	if c.Ready != "" && len(c.Apps) == 0 {
 		faults = append(faults, errors.New("--ready needs --app"))
 	}
-	if entries, err := os.ReadDir(c.Dir); len(entries) > 0 || err != nil && !errors.Is(err, os.ErrNotExist) {
+	if entries, err := os.ReadDir(c.Dir); len(entries) > 0 || (err != nil && !errors.Is(err, os.ErrNotExist)) {
 		faults = append(faults, fmt.Errorf("--dir: %s is not a new or empty directory", c.Dir))
 	}
 	if c.Duration < 0 || c.Duration > maxDuration {

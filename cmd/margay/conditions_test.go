@@ -17,7 +17,7 @@ func TestPubConditions(t *testing.T) {
 	h.ok("stream", "update", "orders", "--dedup-window", "1h")
 	h.ok("pub", "orders", "first", "--key", "42", "--if-version", "0")
 	got := h.run("", "pub", "orders", "late", "--key", "42", "--if-version", "0", "-o", "json")
-	if got.code != 4 || !strings.Contains(got.err, `"conflict"`) || !strings.Contains(got.err, `"version": 1`) && !strings.Contains(got.err, `"version":1`) {
+	if got.code != 4 || !strings.Contains(got.err, `"conflict"`) || (!strings.Contains(got.err, `"version": 1`) && !strings.Contains(got.err, `"version":1`)) {
 		t.Errorf("pub with a stale version: %+v, want a conflict with the current version", got)
 	}
 	if got := h.run("", "pub", "orders", "late", "--key", "42", "--if-version", "0"); !strings.Contains(got.err, "--if-version 1") {

@@ -31,7 +31,7 @@ func TestClusterLinks(t *testing.T) {
 	for _, ends := range []string{"b1 b2", "clients b1 b2"} {
 		got := cluster("link --rate 1Mbit --delay 5ms --loss 0.5% --mtu 1280 " + ends)[0].Links
 		want := local.Link{Rate: 1e6, Delay: 5 * time.Millisecond, Loss: 0.005, MTU: 1280}
-		if len(got) != 1 || got["b2"] != want && got[local.Clients] != want {
+		if len(got) != 1 || (got["b2"] != want && got[local.Clients] != want) {
 			t.Errorf("links of b1 after setting %s: %v", ends, got)
 		}
 		takes(800*time.Millisecond, large)

@@ -20,7 +20,7 @@ func TestMisspeltNamesAreReported(t *testing.T) {
 		{"queue list acmee/prod", ""},
 	} {
 		got := h.run("", strings.Fields(c[0])...)
-		if got.code != 0 || !strings.Contains(got.err, c[1]) || c[1] == "" && got.err != "" || strings.Contains(got.out, "exist") {
+		if got.code != 0 || !strings.Contains(got.err, c[1]) || (c[1] == "" && got.err != "") || strings.Contains(got.out, "exist") {
 			t.Errorf("%s: got %+v, want %q on standard error", c[0], got, c[1])
 		}
 	}

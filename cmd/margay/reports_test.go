@@ -54,7 +54,7 @@ func TestCommandsReportCausesAndHints(t *testing.T) {
 	} {
 		r := h.run("", strings.Fields(c.line)...)
 		text := r.out + r.err
-		if r.code != c.code || !strings.Contains(text, c.want) || c.omit != "" && strings.Contains(text, c.omit) {
+		if r.code != c.code || !strings.Contains(text, c.want) || (c.omit != "" && strings.Contains(text, c.omit)) {
 			t.Errorf("%s: want exit %d with %q and without %q: %+v", c.line, c.code, c.want, c.omit, r)
 		}
 	}

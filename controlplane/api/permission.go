@@ -92,7 +92,7 @@ func (p permission) String() string {
 func permitted(ctx huma.Context, claims *token.Claims) error {
 	if control.IsSystemLog(control.FullName(ctx.Param("tenant"), ctx.Param("namespace"), ctx.Param("name"))) {
 		// Operators may get its settings, as a backup does, and list, move and promote its shards.
-		if op := ctx.Operation(); op.Method == http.MethodGet && strings.HasSuffix(op.Path, "/{name}") || strings.Contains(op.Path, "/{name}/shards") {
+		if op := ctx.Operation(); (op.Method == http.MethodGet && strings.HasSuffix(op.Path, "/{name}")) || strings.Contains(op.Path, "/{name}/shards") {
 			return permission{backup: permissionOf(op).backup}.check(claims, "", "", "")
 		}
 	}
@@ -126,7 +126,7 @@ func (p permission) check(claims *token.Claims, tenant, namespace, name string) 
 	default:
 		// A grant that is limited to some keys does not cover the log as a whole.
 		allowed = slices.ContainsFunc(p.actions, func(a token.Action) bool { return claims.AllowsKey(a, resource, nil) })
-		allowed = allowed || p.someKeys && claims.ConsumeLimits(resource) != nil
+		allowed = allowed || (p.someKeys && claims.ConsumeLimits(resource) != nil)
 	}
 	if !allowed {
 		p.backup = false // a user of one log should not ask for a grant on all

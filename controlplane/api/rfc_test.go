@@ -36,7 +36,7 @@ func TestPreconditions(t *testing.T) {
 	} {
 		etag := l.do("POST", base, l.owner, `{"name":"s"}`).header.Get("ETag")
 		a := l.do(tc.method, base+"/s", l.owner, `{}`, tc.header, strings.ReplaceAll(tc.value, "TAG", etag))
-		if a.status != tc.status || a.status == 304 && (a.body != "" || a.header.Get("ETag") != etag) {
+		if a.status != tc.status || (a.status == 304 && (a.body != "" || a.header.Get("ETag") != etag)) {
 			t.Errorf("%v: got %d %.80s", tc, a.status, a.body)
 		}
 		if gone := l.do("GET", base+"/s", l.owner, "").status == 404; gone != (tc.status == 204) {

@@ -63,7 +63,7 @@ func (d dataRoutes) registerSchedules() {
 // QUEUE after a whole queue, and QUEUE/SCHEDULE within one.
 func (d dataRoutes) scheduleListings(ctx context.Context, in *listInput) (listings []scheduleListing, next string, _ error) {
 	queue, schedule, within := strings.Cut(in.Cursor, "/")
-	if in.Cursor != "" && (!control.ValidName(queue) || within && !control.ValidName(schedule)) {
+	if in.Cursor != "" && (!control.ValidName(queue) || (within && !control.ValidName(schedule))) {
 		return nil, "", code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
 	}
 	claims := claimsOf(ctx)

@@ -256,7 +256,7 @@ func (c *change) successor() string {
 	leader, shard := c.a.Leader, c.a.Ref()
 	var candidates []string
 	switch {
-	case c.v.Live(leader) && c.v.fresh[leader].Stopping || c.v.damaged(shard, leader):
+	case (c.v.Live(leader) && c.v.fresh[leader].Stopping) || c.v.damaged(shard, leader):
 		candidates = c.Members
 	case c.v.Live(leader) && WrongClock(c.v.fresh[leader]):
 		candidates = c.Members

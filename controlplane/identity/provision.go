@@ -37,7 +37,7 @@ func Provision(dir, out string, role Role, names, hosts []string) error {
 	}
 	for _, name := range names {
 		usage := []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
-		if old := issued(name, out, dir); role == RoleGateway || role == "" && old != nil && !mayJoin(old) {
+		if old := issued(name, out, dir); role == RoleGateway || (role == "" && old != nil && !mayJoin(old)) {
 			usage = usage[:1]
 		}
 		if err := issue(dir, out, name, hosts, usage...); err != nil {

@@ -89,7 +89,7 @@ func (l ledger) bill(ctx context.Context, order string, audit func(context.Conte
 		defer cancel()
 	}
 	if err := audit(ctx); err != nil {
-		if l.bug == "unknown" || l.bug == "timeout" && ctx.Err() != nil {
+		if l.bug == "unknown" || (l.bug == "timeout" && ctx.Err() != nil) {
 			return nil
 		}
 		return err

@@ -62,7 +62,7 @@ func TestEachFaultExposesItsBug(t *testing.T) {
 				t.Fatalf("%v: %s", err, output)
 			}
 			for _, trial := range report.Trials {
-				if trial.Verdict != verdict || verdict == "failed" && !strings.Contains(trial.Output, "was charged") {
+				if trial.Verdict != verdict || (verdict == "failed" && !strings.Contains(trial.Output, "was charged")) {
 					t.Fatalf("want each trial %s: %s", verdict, output)
 				}
 			}

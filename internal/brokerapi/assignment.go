@@ -147,7 +147,7 @@ func (a Assignment) Merge(seen Assignment) (merged Assignment, changed bool) {
 		r.takePlan(other, merged.Generation)
 	}
 	merged.Replication = &r
-	if a.Elects() && a.Replication == nil || newer && seen.Replication == nil {
+	if (a.Elects() && a.Replication == nil) || (newer && seen.Replication == nil) {
 		merged = merged.Collapse()
 	}
 	return merged, true
@@ -204,7 +204,7 @@ func (r *Replication) takePlan(older Assignment, generation uint64) {
 		}
 		r.Retired = withNode(r.Retired, node)
 		// A member that left without a proposal may have been dropped by a forced promotion.
-		if slices.Contains(old.Lost, node) || slices.Contains(old.Members, node) && slices.Contains(proposed.Members, node) {
+		if slices.Contains(old.Lost, node) || (slices.Contains(old.Members, node) && slices.Contains(proposed.Members, node)) {
 			r.Abandoned = withNode(r.Abandoned, node)
 		}
 	}

@@ -19,7 +19,7 @@ type Incarnation struct {
 // Continues reports whether i is the same run as earlier, or a later run on the same directory. If
 // it is neither, the directory was wiped or restored, and its replicas no longer count.
 func (i Incarnation) Continues(earlier Incarnation) bool {
-	return earlier == Incarnation{} || i == earlier || i.Disk == earlier.Disk && i.Starts > earlier.Starts && !i.forksFrom(earlier)
+	return earlier == Incarnation{} || i == earlier || (i.Disk == earlier.Disk && i.Starts > earlier.Starts && !i.forksFrom(earlier))
 }
 
 // Position is the end of a replica's log.

@@ -220,7 +220,7 @@ func parseAltName(text string) (string, error) {
 		name = strings.TrimPrefix(text, dnsPrefix)
 	}
 	unprintable := func(r rune) bool { return r <= ' ' || r > '~' }
-	if name == "" || strings.ContainsFunc(name, unprintable) || !isURI && strings.Contains(name, ",") {
+	if name == "" || strings.ContainsFunc(name, unprintable) || (!isURI && strings.Contains(name, ",")) {
 		return "", fmt.Errorf("alternative name %.200q: want a single name in ASCII, without spaces", text)
 	}
 	if !isURI {
@@ -305,7 +305,7 @@ func printedLevels(text string) (levels []string) {
 		}
 		// Only the notation with spaces adds quotes. In the other, they would be part of the value.
 		quoted := value[0] == '"'
-		if sign != firstSign || quoted && sign == "=" {
+		if sign != firstSign || (quoted && sign == "=") {
 			return nil
 		}
 		level = append(level, name+"="+escapePrinted(value, quoted))

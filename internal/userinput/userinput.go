@@ -13,7 +13,7 @@ import (
 // ExpandHome replaces a leading "~" with home. Shells do not expand it in --flag=~/x, in quotes or
 // in a file. A path that exists as written is returned unchanged, so data kept there is still found.
 func ExpandHome(path, home string) string {
-	if home == "" || path != "~" && !strings.HasPrefix(path, "~/") {
+	if home == "" || (path != "~" && !strings.HasPrefix(path, "~/")) {
 		return path
 	}
 	if _, err := os.Lstat(path); err == nil {

@@ -114,7 +114,7 @@ func TestEveryCombinationOfPrefixesIsCompletedOrNamed(t *testing.T) {
 			named := slices.ContainsFunc(found.Transactions, func(x Transactions) bool { return int(x.First) <= number && number <= int(x.Last) })
 			whole, decided := slices.Min(lengths[:3]) >= end, lengths[3] >= end-1
 			committed := number != 2 && (decided || slices.Max(lengths[:3]) >= end)
-			if committed && !whole && !named || whole && decided && named {
+			if (committed && !whole && !named) || (whole && decided && named) {
 				t.Fatalf("lengths %v: transaction %d has the findings %+v", lengths, number, found)
 			}
 			proven := number != 2 && (decided || slices.Max(lengths[:2]) >= end || lengths[2] == end)

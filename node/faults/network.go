@@ -71,7 +71,7 @@ func (c *packetConn) WriteMsgUDP(p, oob []byte, to *net.UDPAddr) (n, oobn int, e
 func (c *packetConn) ReadBatch(messages []ipv4.Message, flags int) (int, error) {
 	for {
 		n, err := c.batches.ReadBatch(messages, flags)
-		if err != nil || !c.table.has(c.port, DropReceived) && !c.table.loses(c.port) {
+		if err != nil || (!c.table.has(c.port, DropReceived) && !c.table.loses(c.port)) {
 			return n, err
 		}
 	}

@@ -152,7 +152,7 @@ func parseVersion(text string) (int, error) {
 		return state.Latest, nil
 	}
 	number, err := strconv.ParseInt(text, 10, 32)
-	if err != nil || number < 1 && number != state.Latest {
+	if err != nil || (number < 1 && number != state.Latest) {
 		return 0, state.Errorf(state.InvalidVersion, "version %.40q is neither a number from 1 to 2147483647 nor latest", text)
 	}
 	return int(number), nil

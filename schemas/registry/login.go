@@ -91,7 +91,7 @@ func (u *user) logOf(subject string) (log string, _ *token.Claims) {
 	if !ok {
 		topic, ok = strings.CutSuffix(subject, "-key")
 	}
-	if !ok || !control.ValidName(topic) && !control.ValidKafkaName(topic) {
+	if !ok || (!control.ValidName(topic) && !control.ValidKafkaName(topic)) {
 		return "", u.claims
 	}
 	log = control.FullName(u.tenant, u.namespace, control.StoredName(topic))

@@ -163,7 +163,7 @@ func (p *parsedSchemas) get(stored *state.Schema) *schemas.Schema {
 func (p *parsedSchemas) put(stored *state.Schema, parsed *schemas.Schema) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.all[stored] != nil || p.strict && parsed.Size() > p.budget {
+	if p.all[stored] != nil || (p.strict && parsed.Size() > p.budget) {
 		return
 	}
 	for victim, old := range p.all {

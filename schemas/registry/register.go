@@ -31,7 +31,7 @@ func (c *call) propose(ctx context.Context, d *draft, st *state.State) (*state.P
 	r := &d.request
 	p := &state.Proposal{Subject: c.subject, Schema: schema, Number: max(int(r.Version), 0)}
 	// Clients without optional fields send 0 for no id, but the oldest registries have such an id.
-	if r.ID != nil && (*r.ID > 0 || *r.ID == 0 && st.Mode(c.subject) == state.Import) {
+	if r.ID != nil && (*r.ID > 0 || (*r.ID == 0 && st.Mode(c.subject) == state.Import)) {
 		p.ID = *r.ID
 	}
 	if r.GUID != "" {

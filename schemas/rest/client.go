@@ -91,7 +91,7 @@ func (s *server) usesTLS() bool { return strings.HasPrefix(s.base, "https://") }
 // CA vouches for it. A plain port may belong to another program, so it must first ask as Margay's registry does.
 func (s *server) trusted() bool {
 	at := s.challenged.Load()
-	return s.usesTLS() || at != nil && time.Since(*at) < trustLife
+	return s.usesTLS() || (at != nil && time.Since(*at) < trustLife)
 }
 
 // New returns a client. It connects to nothing until the first call.
@@ -121,7 +121,7 @@ func New(cfg Config) (*Client, error) {
 func parseServer(address string, builtin bool) (*server, error) {
 	u, err := url.Parse(address)
 	// An @ in the path is the rest of a password with an unencoded slash.
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" ||
 		strings.ContainsAny(address, "?#") || strings.Contains(u.Path, "@") {
 		return nil, code.New(code.BadRequest,
 			"the schema registry's URL is invalid: want http(s)://[USER:PASSWORD@]HOST[:PORT], with USER and PASSWORD percent-encoded")
@@ -277,7 +277,7 @@ func unreachable(s *server, err error) error {
 	}
 	op, isNetwork := errors.AsType[*net.OpError](err)
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
-	unsent := unverified || isNetwork && op.Op == "dial"
+	unsent := unverified || (isNetwork && op.Op == "dial")
 	return &outage{error: fmt.Errorf("cannot reach the schema registry at %s: %w", s.base, err), sent: !unsent}
 }
 

@@ -76,7 +76,7 @@ func (c *Client) registryOf(ctx context.Context, nodeURL string) *server {
 	}
 	s, err := parseServer(at.URL, true)
 	// Another machine's loopback address would lead to a program on this one.
-	if err != nil || s.isLoopback() && !node.isLoopback() {
+	if err != nil || (s.isLoopback() && !node.isLoopback()) {
 		return nil
 	}
 	return s
@@ -85,5 +85,5 @@ func (c *Client) registryOf(ctx context.Context, nodeURL string) *server {
 func (s *server) isLoopback() bool {
 	u, _ := url.Parse(s.base) // parseServer has checked it
 	address, err := netip.ParseAddr(u.Hostname())
-	return u.Hostname() == "localhost" || err == nil && address.IsLoopback()
+	return u.Hostname() == "localhost" || (err == nil && address.IsLoopback())
 }

@@ -83,7 +83,7 @@ func (a *attempts) try(ctx context.Context, servers []*server) {
 			a.last = failure
 		}
 		// A repeated deletion would report that there is nothing to delete.
-		if ctx.Err() != nil || a.sent && a.request.method == http.MethodDelete {
+		if ctx.Err() != nil || (a.sent && a.request.method == http.MethodDelete) {
 			a.done, a.err = true, a.abandoned()
 			return
 		}

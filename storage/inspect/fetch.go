@@ -162,7 +162,7 @@ func (f *fetcher) fetchDamaged(ctx context.Context) (err error) {
 			intact := previous.scan.Cursor.Sequence
 			name, ok := f.objectBefore(next, intact, previous.scan.Summary.Generation)
 			// After an earlier repair, a segment may begin where no object does.
-			if !ok || name.From != previous.base && name.From < intact {
+			if !ok || (name.From != previous.base && name.From < intact) {
 				break
 			}
 			if next, err = f.fetchBefore(ctx, name, next); err != nil {

@@ -33,7 +33,7 @@ func find(fsys vfs.FS, dir string, depth int) ([]string, error) {
 		return nil, err
 	}
 	for _, name := range names {
-		if _, suffix, ok := segment.ParseName(name); ok && suffix == segment.Suffix || name == storage.GapsName {
+		if _, suffix, ok := segment.ParseName(name); (ok && suffix == segment.Suffix) || name == storage.GapsName {
 			return []string{dir}, nil
 		}
 	}
@@ -44,7 +44,7 @@ func find(fsys vfs.FS, dir string, depth int) ([]string, error) {
 		}
 		sub := path.Join(dir, name)
 		info, err := fsys.Stat(sub)
-		if errors.Is(err, vfs.ErrNotExist) || err == nil && !info.Dir {
+		if errors.Is(err, vfs.ErrNotExist) || (err == nil && !info.Dir) {
 			continue
 		}
 		if err != nil {

@@ -190,7 +190,7 @@ func TestAnyFailedCallKeepsThePreviousSnapshot(t *testing.T) {
 			t.Fatalf("call %d failed, but Save returned %v", skip, err)
 		}
 		x, _, err := Load(fsys, dir, logID, 3)
-		if err != nil || x.Len() != 10 && x.Len() != 20 {
+		if err != nil || (x.Len() != 10 && x.Len() != 20) {
 			t.Fatalf("after call %d failed: %v", skip, err)
 		}
 		if got := names(t, fsys); !slices.Equal(got, []string{FileName}) {
@@ -229,7 +229,7 @@ func TestPowerCutLeavesTheOldOrTheNewSnapshot(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		if n := uint64(x.Len()); n != m.Sequence || n != 200 && (finished || n != 100) {
+		if n := uint64(x.Len()); n != m.Sequence || (n != 200 && (finished || n != 100)) {
 			t.Fatalf("seed %d: %d keys as of %d, saved: %v", seed, n, m.Sequence, finished)
 		}
 	}

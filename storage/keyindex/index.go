@@ -165,7 +165,7 @@ type Entry struct {
 
 // replaces reports whether e supersedes old. The higher offset wins, and then the higher sequence.
 func (e Entry) replaces(old Entry) bool {
-	return e.Offset > old.Offset || e.Offset == old.Offset && e.Sequence > old.Sequence
+	return e.Offset > old.Offset || (e.Offset == old.Offset && e.Sequence > old.Sequence)
 }
 
 // item is what the trees and the table point at. It is 48 bytes, a size class of the allocator: one field more costs 16
@@ -179,7 +179,7 @@ func byKey(a, b *item) bool { return a.key < b.key }
 
 // byDue orders items by expiry time, then by key.
 func byDue(a, b *item) bool {
-	return a.Until < b.Until || a.Until == b.Until && a.key < b.key
+	return a.Until < b.Until || (a.Until == b.Until && a.key < b.key)
 }
 
 // degree of the trees: nodes of 31 to 63 items, which costs least memory for each key and is nowhere slower.
@@ -316,7 +316,7 @@ func (s *Sweep) Next(limit int) (removed int, more bool) {
 		}
 		looked++
 		s.after = it.key
-		if it.Sequence < s.sequence || !it.Carried && it.Offset < s.offset {
+		if it.Sequence < s.sequence || (!it.Carried && it.Offset < s.offset) {
 			gone = append(gone, it)
 		}
 		return true

@@ -18,7 +18,7 @@ type naive map[string]Entry
 
 func (n naive) set(key string, e Entry) {
 	old, ok := n[key]
-	if !ok || e.Offset > old.Offset || e.Offset == old.Offset && e.Sequence > old.Sequence {
+	if !ok || e.Offset > old.Offset || (e.Offset == old.Offset && e.Sequence > old.Sequence) {
 		n[key] = e
 	}
 }
@@ -107,7 +107,7 @@ func TestIndexAgainstAModel(t *testing.T) {
 					_, more = s.Next(rapid.IntRange(1, 5).Draw(t, "limit"))
 				}
 				maps.DeleteFunc(n, func(_ string, e Entry) bool {
-					return e.Sequence < sequence || !e.Carried && e.Offset < offset
+					return e.Sequence < sequence || (!e.Carried && e.Offset < offset)
 				})
 			},
 			"page": func(t *rapid.T) {

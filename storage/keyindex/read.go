@@ -225,7 +225,7 @@ func (c *cursor) u8() byte {
 // uvarint reads a varint, which must be in its shortest form and not exceed most.
 func (c *cursor) uvarint(most uint64) uint64 {
 	v, n := binary.Uvarint(c.b)
-	if n <= 0 || n > 1 && c.b[n-1] == 0 || v > most {
+	if n <= 0 || (n > 1 && c.b[n-1] == 0) || v > most {
 		c.b, c.bad = nil, true
 		return 0
 	}

@@ -28,7 +28,7 @@ func ParseName(name string) (base uint64, suffix string, ok bool) {
 		return 0, "", false
 	}
 	suffix = name[digits:]
-	if suffix != Suffix && suffix != IndexSuffix || strings.TrimLeft(name[:digits], "0123456789") != "" {
+	if (suffix != Suffix && suffix != IndexSuffix) || strings.TrimLeft(name[:digits], "0123456789") != "" {
 		return 0, "", false
 	}
 	base, err := strconv.ParseUint(name[:digits], 10, 64)

@@ -182,7 +182,7 @@ func TestCursorRefusesMisplacedParts(t *testing.T) {
 	}
 	for _, b := range []batch.Batch{part(2, 3, 1), part(1, 2, 1), part(0, 3, 1), batches(t, 1)[2]} {
 		before := c
-		if err := c.Accept(b); !errors.Is(err, segment.ErrCheckpoint) && !errors.Is(err, segment.ErrOrder) || c != before {
+		if err := c.Accept(b); (!errors.Is(err, segment.ErrCheckpoint) && !errors.Is(err, segment.ErrOrder)) || c != before {
 			t.Errorf("inside a checkpoint: %v", err)
 		}
 	}

@@ -64,7 +64,7 @@ func TestDamagedJournalMarksEveryCopy(t *testing.T) {
 			r.wantStamp(true)
 			lost, _ := r.mem.List("/data/lost")
 			kept := slices.ContainsFunc(lost, func(name string) bool { return strings.HasPrefix(name, "journal-") })
-			if damage != nil && !kept || !strings.Contains(r.logged.String(), "log repair") {
+			if (damage != nil && !kept) || !strings.Contains(r.logged.String(), "log repair") {
 				t.Errorf("lost/ has %v, and the log says: %s", lost, &r.logged)
 			}
 			r.openDir()

@@ -115,7 +115,7 @@ func TestDestroyedFrameSparesTheOtherShards(t *testing.T) {
 
 	for _, s := range r.shards {
 		report, err := inspect.Read(r.mem, r.dir.ShardDir(s.id, 0), inspect.Options{})
-		if err != nil || report.Sound != (s == spared || s == voided) || s == spared && report.Segments[0].Records != 3 {
+		if err != nil || report.Sound != (s == spared || s == voided) || (s == spared && report.Segments[0].Records != 3) {
 			t.Fatalf("verify reports %+v (%v)", report, err)
 		}
 	}

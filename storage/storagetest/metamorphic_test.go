@@ -185,7 +185,7 @@ func (r *metaRun) publish(op metaOp) string {
 		values[i] = storagetest.Value(r.w.Offset+uint64(i), op.size)
 	}
 	s := r.l.State()
-	if s.NeedsCheckpoint && len(r.queue) == 0 || s.SegmentBytes >= r.c.SegmentBytes {
+	if (s.NeedsCheckpoint && len(r.queue) == 0) || s.SegmentBytes >= r.c.SegmentBytes {
 		r.append()
 		for _, part := range r.w.Checkpoint(r.c.Parts, r.c.Filler) {
 			r.queue = append(r.queue, r.at(part))

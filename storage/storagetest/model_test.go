@@ -251,7 +251,7 @@ func (x *machine) replay(t *rapid.T) {
 }
 
 func (x *machine) reopen(t *rapid.T) {
-	if base, open := x.m.OpenCheckpoint(); open && base == x.m.Start() || len(x.m.Bases) == 0 {
+	if base, open := x.m.OpenCheckpoint(); (open && base == x.m.Start()) || len(x.m.Bases) == 0 {
 		return // nothing would be left to open
 	}
 	x.l = x.d.Reopen(x.tb, x.l)

@@ -59,7 +59,7 @@ func TestCachedMissingNameHidesNoObject(t *testing.T) {
 			}
 			tiertest.Put(t, tier.NewDir(server, "/store"), name, []byte("x"))
 			if name == "b/0/x" {
-				if objects, err := s.List(t.Context(), "b/0/"); !errors.Is(err, want) || err == nil && len(objects) != 1 {
+				if objects, err := s.List(t.Context(), "b/0/"); !errors.Is(err, want) || (err == nil && len(objects) != 1) {
 					t.Errorf("list: got %v and %v, want %v", objects, err, want)
 				}
 			}

@@ -218,7 +218,7 @@ func (b ban) bans(from, imported string) bool {
 		return false
 	}
 	return slices.ContainsFunc(b.imports, func(i string) bool {
-		return imported == i || strings.HasSuffix(i, "/") && strings.HasPrefix(imported, i)
+		return imported == i || (strings.HasSuffix(i, "/") && strings.HasPrefix(imported, i))
 	})
 }
 

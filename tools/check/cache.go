@@ -61,7 +61,7 @@ func (t *tree) leavesModule(file, line string) bool {
 		}
 		// Tests of names use paths such as "../x", which lead nowhere.
 		exists := slices.ContainsFunc(t.names, func(name string) bool { return inside(name, target) })
-		if exists || target == "." && m[1] != ".." {
+		if exists || (target == "." && m[1] != "..") {
 			return true
 		}
 	}

@@ -62,6 +62,9 @@ func TestChecks(t *testing.T) {
 		"links as they are rendered": {checkLinks, map[string]string{
 			"a.md": "`a span\n[over](lines)` [wrapped\ntext](gone.md)\n\n| ` | ` |\n| - | - |\n| ` | [cell](lost.md) ` |\n",
 		}, []string{"a.md:2: link gone.md", "a.md:7: link lost.md"}},
+		"conditions": {checkConditions, map[string]string{
+			"a.go": "package a\n\nvar v = (a && b) || c || (a && (b || c))\nvar w = a && b || c\nvar x = f(a || b && c)\n",
+		}, []string{"a.go:4: the condition mixes", "a.go:5: the condition mixes"}},
 		"snippets": {checkSnippets, map[string]string{
 			"a.md": "```go\npackage p\n\nvar x int\n```\n```go\nfunc f() {}\n```\n```go\nx := f()\n_ = x\n```\n```go\nx := := 1\n```\n```console\n$ x := :=\n```\n",
 		}, []string{"a.md:14: Go snippet"}},

@@ -50,7 +50,7 @@ func (t *tree) check() []finding {
 	var all []finding
 	for _, check := range []func(*tree) []finding{
 		checkLinks, checkSnippets, checkPromises, checkCaching, checkArrows, checkRequirements, checkWords, checkSource,
-		checkComments,
+		checkComments, checkConditions,
 	} {
 		all = append(all, check(t)...)
 	}

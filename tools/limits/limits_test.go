@@ -111,7 +111,7 @@ func constant(file, name string) (*big.Int, bool, error) {
 	seen := false
 	ast.Inspect(f, func(n ast.Node) bool {
 		id, ok := n.(*ast.Ident)
-		seen = seen || ok && id.Name == name
+		seen = seen || (ok && id.Name == name)
 		return true
 	})
 	if !seen {

@@ -85,7 +85,7 @@ func (s *source) readFiles(ctx context.Context) ([]byte, error) {
 	digest := sha256.New()
 	for name := range strings.SplitSeq(strings.TrimSuffix(names, "\x00"), "\x00") {
 		file := filepath.Join(s.root, name)
-		if info, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() {
+		if info, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) || (err == nil && !info.Mode().IsRegular()) {
 			continue // deleted, a link, or a nested repository
 		}
 		data, err := os.ReadFile(file)

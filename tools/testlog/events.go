@@ -86,7 +86,7 @@ func resultsOf(events []byte) (all []result) {
 		}
 		subs := subtestsOf[key]
 		delete(subtestsOf, key)
-		if e.Action == "skip" || e.Action == "pass" && subs.allSkipped() {
+		if e.Action == "skip" || (e.Action == "pass" && subs.allSkipped()) {
 			continue
 		}
 		tests[e.Package] = append(tests[e.Package], result{

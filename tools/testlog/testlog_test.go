@@ -86,7 +86,7 @@ func TestOutputOfGoTest(t *testing.T) {
 		{"S1 TestPasses\n", "-every", "want SUBJECT FOLDER TEST"},
 	} {
 		_, err := testlog("require", c.flag, write(t, filepath.Join(dir, "list"), c.list), logs[0])
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%q with %s: got %v, want %q", c.list, c.flag, err, c.want)
 		}
 	}

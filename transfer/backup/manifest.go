@@ -71,7 +71,7 @@ func isObject(name string) bool {
 // validName reports whether a shard can have a file of that name, which is then no path.
 func validName(name string) bool {
 	_, suffix, ok := segment.ParseName(name)
-	return ok && suffix == segment.Suffix || name == storage.GapsName || isObject(name)
+	return (ok && suffix == segment.Suffix) || name == storage.GapsName || isObject(name)
 }
 
 func shardDir(root string, ref control.ShardRef) string {

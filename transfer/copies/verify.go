@@ -107,7 +107,7 @@ func (c *Client) Verify(ctx context.Context, l *control.Log, s control.ShardDocu
 
 func (c *Client) verify(ctx context.Context, r wire.ReadCopy, s control.ShardDocument) (uint64, error) {
 	before, err := c.bounds(ctx, s.Leader, r, wire.CopyCommitted)
-	if err != nil || before.Until == 0 && len(s.Replicas) == 1 {
+	if err != nil || (before.Until == 0 && len(s.Replicas) == 1) {
 		return 0, err
 	}
 	for _, broker := range s.Replicas {

@@ -67,7 +67,7 @@ func (im *Importer) design(ctx context.Context, p pair, shape Shape) (remote.New
 	maps.DeleteFunc(wanted, func(name, value string) bool {
 		_, chosen := topic.Configs[name]
 		fallback, known := defaults.Configs[name]
-		return chosen || known && fallback == value
+		return chosen || (known && fallback == value)
 	})
 	refused, err := addAccepted(topic.Configs, wanted, func(configs remote.Configs) error {
 		_, err := im.target.Create(ctx, remote.NewTopic{Name: topic.Name, Partitions: topic.Partitions, Replicas: topic.Replicas, Configs: configs}, true)

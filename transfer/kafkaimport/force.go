@@ -37,7 +37,7 @@ func (im *Importer) Force(ctx context.Context, s Selection) ([]Finished, error) 
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
 		// A pattern must not reach the import from another cluster. A source that was rebuilt is one, too.
-		return origin(name) == rules.NotImported || origin(name) == rules.OtherCluster && unreachable == nil && !s.names(name)
+		return origin(name) == rules.NotImported || (origin(name) == rules.OtherCluster && unreachable == nil && !s.names(name))
 	})
 	if err := s.require(names, "topic that is being imported", "list them with `margay kafka-import status`"); err != nil {
 		return nil, err

@@ -50,7 +50,7 @@ func (g group) topics() (names []string) {
 // reads reports whether the group's members in the source may be reading a topic.
 func (g group) reads(topic string) bool {
 	m := g.sourceMembers
-	return slices.Contains(m.Topics, topic) || m.Opaque && slices.Contains(g.topics(), topic)
+	return slices.Contains(m.Topics, topic) || (m.Opaque && slices.Contains(g.topics(), topic))
 }
 
 // concerns reports whether the group reads one of the topics in the source, or has moved in one.

@@ -138,7 +138,7 @@ func problemIn(err error) (problem string, _ error) {
 func Refused(err error) bool {
 	_, stopped := errors.AsType[*StopError](err)
 	code, responded := errors.AsType[*kerr.Error](err)
-	return stopped || responded && !code.Retriable
+	return stopped || (responded && !code.Retriable)
 }
 
 // firstPause and maxPause bound the pause after a failure, which doubles.

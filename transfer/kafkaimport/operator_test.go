@@ -147,7 +147,7 @@ func (o *operator) moveGroups(ctx context.Context, pattern string) (problems str
 		}
 		// A killed move or a cut-over may have come first, and the source's commits only rise.
 		position, inSource := o.target.position(m.Group), o.source.position(m.Group)
-		if position > inSource || position < inSource && !m.Already {
+		if position > inSource || (position < inSource && !m.Already) {
 			o.t.Errorf("group %s has moved from offset %d to %d", m.Group, inSource, position)
 		}
 		o.positions[m.Group] = position

@@ -97,7 +97,7 @@ func merge(ctx context.Context, source, copied *reader, visit func(offset int64,
 			return err
 		}
 		b, err := copied.peek(ctx)
-		if err != nil || a == nil && b == nil {
+		if err != nil || (a == nil && b == nil) {
 			return err
 		}
 		offset := min(offsetOf(a), offsetOf(b))

@@ -39,7 +39,7 @@ type topic struct {
 
 // outdatedBy reports whether a later listing has found another topic or another state on either side.
 func (t *topic) outdatedBy(p pair) bool {
-	differ := func(a, b *remote.Topic) bool { return (a == nil) != (b == nil) || a != nil && a.ID != b.ID }
+	differ := func(a, b *remote.Topic) bool { return (a == nil) != (b == nil) || (a != nil && a.ID != b.ID) }
 	return differ(t.source, p.source) || differ(t.copy, p.copy) || t.importedFrom != p.importedFrom ||
 		t.compacted != p.compacted || t.copyCompacted != p.copyCompacted || t.harmlessGaps.KeepsKeys != p.harmlessGaps.KeepsKeys ||
 		(t.err == nil) != (p.err == nil)
@@ -69,7 +69,7 @@ func (t *topic) active() []*partition {
 func (t *topic) lagUnknown() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.stopped.Load() || !t.finished && time.Since(t.measured) > quietFailures
+	return t.stopped.Load() || (!t.finished && time.Since(t.measured) > quietFailures)
 }
 
 // pending reports whether the topic has yet to copy what the source had when it was first seen.

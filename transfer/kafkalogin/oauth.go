@@ -69,7 +69,7 @@ func (s *settings) tokenSource(j jaas) (func() (string, error), error) {
 			text, err := userinput.ReadText(path)
 			return strings.TrimSpace(string(text)), err
 		}, nil
-	case err != nil || endpoint.Scheme != "https" && endpoint.Scheme != "http":
+	case err != nil || (endpoint.Scheme != "https" && endpoint.Scheme != "http"):
 		return nil, errors.New("OAUTHBEARER needs " + tokenEndpoint + ": an HTTP(S) URL, or file:PATH of a token")
 	}
 	id, idErr := s.either("sasl.oauthbearer.client.id", j, "clientId")

@@ -244,7 +244,7 @@ func (p *promotion) run(ctx context.Context) error {
 	} else if err := p.rehearse(ctx, earlier); err != nil {
 		return err
 	}
-	p.report.Drill = p.drill || earlier != nil && earlier.Drill
+	p.report.Drill = p.drill || (earlier != nil && earlier.Drill)
 	p.report.noteRevivals(p.revivals)
 	logs := p.logsSkipping()
 	p.report.checkObjects(ctx, p.fsys, p.dir, &p.state)

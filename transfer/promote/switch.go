@@ -185,7 +185,7 @@ func (s *Switch) retry(ctx context.Context, try func() error) error {
 	for {
 		err := try()
 		refusal, coded := errors.AsType[*code.Error](err)
-		temporary := errors.Is(err, ErrBrokersDown) || coded && refusal.Class != code.ClassFatal
+		temporary := errors.Is(err, ErrBrokersDown) || (coded && refusal.Class != code.ClassFatal)
 		if !temporary || time.Now().After(deadline) || !wait.Sleep(ctx, retryPause) {
 			return err
 		}

@@ -126,7 +126,7 @@ func (a *appender) publish(ctx context.Context, stored *record) error {
 		a.result.Ticks++
 		return nil
 	}
-	if a.sameShard || rec.Key == nil && rec.DedupID == "" {
+	if a.sameShard || (rec.Key == nil && rec.DedupID == "") {
 		rec.ShardKey = a.shardKey
 	}
 	switch present, err := a.present(ctx, &rec, stored.offset+1); {

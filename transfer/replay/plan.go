@@ -114,7 +114,7 @@ func selectLogs(src *source, target *brokerapi.Snapshot, o *Options) ([]*sourceL
 	all = slices.DeleteFunc(all, func(l *sourceLog) bool {
 		// Kafka's groups and transactions refer to offsets, which a replay changes.
 		internal := l.settings != nil && l.settings.System()
-		return internal || l.deleted && o.After != nil
+		return internal || (l.deleted && o.After != nil)
 	})
 	if len(o.Logs) == 0 {
 		return all, nil

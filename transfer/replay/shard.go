@@ -63,7 +63,7 @@ func openShard(ctx context.Context, copies []shardCopy, selected Offsets, store 
 	}
 	for _, p := range s.report.Problems {
 		newest := len(s.report.Segments) == 0 || p.File == s.report.Segments[len(s.report.Segments)-1].File
-		if p.Severity == inspect.Unknown || p.Severity == inspect.Damage && newest && s.To == endless {
+		if p.Severity == inspect.Unknown || (p.Severity == inspect.Damage && newest && s.To == endless) {
 			s.problem("%s may lack its last records: %s", s.dir, p) // see [shard.records] for the earlier ones
 		}
 	}

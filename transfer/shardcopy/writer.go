@@ -164,7 +164,7 @@ func (w *Writer) appendSome(run []byte) (size int, _ error) {
 
 // opensWith reports whether a run of batches belongs to the range's oldest segment.
 func (r *Range) opensWith(first batch.Batch) bool {
-	return r.Size == 0 || r.Tail == r.First && !first.IsCheckpointStart()
+	return r.Size == 0 || (r.Tail == r.First && !first.IsCheckpointStart())
 }
 
 // checkRepeatedStart compares the start in a checkpoint with the one that the entries before it have set.

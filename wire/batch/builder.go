@@ -76,7 +76,7 @@ func (b *Builder) addAny(r *Record) error {
 	}
 	delay, delayOK := micros(r.Delay)
 	ttl, ttlOK := micros(r.TTL)
-	if !delayOK || !ttlOK || ttl > 0 && ttl <= delay {
+	if !delayOK || !ttlOK || (ttl > 0 && ttl <= delay) {
 		return fmt.Errorf("add record with delay %v and TTL %v: %w", r.Delay, r.TTL, ErrSchedule)
 	}
 	first := b.first
@@ -88,7 +88,7 @@ func (b *Builder) addAny(r *Record) error {
 		return fmt.Errorf("add record: timestamp %d is too far from the batch's first timestamp %d: %w", r.Timestamp, first, ErrTimestamp)
 	}
 	dedup := hasDedupID(r.Headers)
-	if b.count >= b.lim.Records || b.dedup || dedup && b.count > 0 {
+	if b.count >= b.lim.Records || b.dedup || (dedup && b.count > 0) {
 		return ErrFull
 	}
 	before := len(b.meta)

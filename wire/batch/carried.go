@@ -53,12 +53,12 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 		if r.Expired {
 			r.Record = Record{Key: r.Key, Timestamp: r.Timestamp}
 		}
-		if r.Origin > OriginKafkaRetained || r.Expired && r.Key == nil {
+		if r.Origin > OriginKafkaRetained || (r.Expired && r.Key == nil) {
 			return nil, fmt.Errorf("relocate record: unknown origin, or an expiry without a key: %w", ErrAttributes)
 		}
 		delay, delayOK := micros(r.Delay)
 		ttl, ttlOK := micros(r.TTL)
-		if !delayOK || !ttlOK || ttl > 0 && ttl <= delay {
+		if !delayOK || !ttlOK || (ttl > 0 && ttl <= delay) {
 			return nil, fmt.Errorf("relocate record with delay %v and TTL %v: %w", r.Delay, r.TTL, ErrSchedule)
 		}
 		if r.Priority > MaxPriority {

@@ -102,7 +102,7 @@ func (b Batch) checkHeader() (int, error) {
 		return posAttributes, ErrAttributes
 	case attr&AttrOrigins != 0 && attr&AttrCarried == 0:
 		return posAttributes, ErrAttributes
-	case b.Origin() > OriginKafkaRetained || b.Origin() != OriginUnknown && !b.HasOffsets():
+	case b.Origin() > OriginKafkaRetained || (b.Origin() != OriginUnknown && !b.HasOffsets()):
 		return posOrigin, ErrAttributes
 	}
 	meta, plain := uint64(le.Uint32(b[posMetaSize:])), uint64(le.Uint32(b[posPlainSize:]))

@@ -148,7 +148,7 @@ func (b Batch) Entries() ([]Entry, error) {
 			return nil, fault("read control entry", HeaderSize+c.at, c.err)
 		}
 		_, isPart := e.(CheckpointPart)
-		if isPart != (b.IsCheckpoint() && len(out) == 0) || isPart && !b.partMatches(e) {
+		if isPart != (b.IsCheckpoint() && len(out) == 0) || (isPart && !b.partMatches(e)) {
 			return nil, fault("read control entry", HeaderSize+start, ErrEntry)
 		}
 		out = append(out, e)

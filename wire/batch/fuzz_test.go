@@ -85,7 +85,7 @@ func FuzzCheckStored(f *testing.F) {
 			_, _ = readRelocated(b)
 			_, _ = b.Entries()
 			_, _ = b.CheckpointPart()
-			if s, ok, err := b.Settlement(); err != nil || ok != b.HasSettlement() || ok && (s.Group == 0 || len(s.Tokens) == 0) {
+			if s, ok, err := b.Settlement(); err != nil || ok != b.HasSettlement() || (ok && (s.Group == 0 || len(s.Tokens) == 0)) {
 				t.Fatalf("accepted, but its settlement is %+v, %v", s, err)
 			}
 		})
@@ -107,7 +107,7 @@ func FuzzLeaderBatches(f *testing.F) {
 			reseal(reframe(raw), true)
 		}
 		b, err := batch.CheckStored(raw)
-		if err != nil || !b.IsCarried() && !b.IsExpired() || b.Compressed() {
+		if err != nil || (!b.IsCarried() && !b.IsExpired()) || b.Compressed() {
 			return
 		}
 		records, err := readRelocated(b)

@@ -135,7 +135,7 @@ func (m *Metas) stepAny(meta *Meta) {
 	c := &m.c
 	start := c.pos
 	flags := c.u8()
-	if flags&^knownFlags != 0 || m.expired && flags != flagKey|flagNull {
+	if flags&^knownFlags != 0 || (m.expired && flags != flagKey|flagNull) {
 		c.pos = start
 		c.fail(ErrAttributes)
 		return
@@ -181,7 +181,7 @@ func (m *Metas) place() {
 
 func (m *Metas) timestamp(delta int64) int64 {
 	ts := m.first + delta
-	if (delta > 0) != (ts > m.first) && delta != 0 || m.index == 0 && delta != 0 {
+	if ((delta > 0) != (ts > m.first) && delta != 0) || (m.index == 0 && delta != 0) {
 		m.c.fail(ErrTimestamp)
 	}
 	return ts

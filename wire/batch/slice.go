@@ -114,7 +114,7 @@ func (s Slice) checkHeader() (int, error) {
 	switch {
 	case s[posSliceReserved] != 0 || Attr(le.Uint16(s[posSliceAttributes:]))&^AttrExpired != 0:
 		return posSliceReserved, ErrAttributes
-	case meta > uint64(len(s)-SliceHeaderSize) || s.IsExpired() && meta < uint64(len(s)-SliceHeaderSize):
+	case meta > uint64(len(s)-SliceHeaderSize) || (s.IsExpired() && meta < uint64(len(s)-SliceHeaderSize)):
 		return posSliceMetaSize, ErrSize
 	case s.NextOffset() < s.BaseOffset() || span > maxDecodeCount:
 		return posSliceNext, ErrSlice

@@ -47,7 +47,7 @@ func TestSlicesByOffset(t *testing.T) {
 			}
 			want, wantErr := s.Slice(keep)
 			got, err := s.AppendOffsets([]byte("head"), offsets)
-			if (err == nil) != (wantErr == nil) || err == nil && !bytes.Equal(got, append([]byte("head"), want...)) {
+			if (err == nil) != (wantErr == nil) || (err == nil && !bytes.Equal(got, append([]byte("head"), want...))) {
 				t.Fatalf("records %v: %x, want %x, %v", offsets, got, want, err)
 			}
 		})

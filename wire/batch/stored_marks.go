@@ -45,7 +45,7 @@ func (m *Meta) IsRelocatedExpiry() bool {
 // they had a mark. The shard gave those their append time as timestamp, which a client rarely hits.
 func (m *Metas) MayBeExpiry(current *Meta) bool {
 	unmarked := m.moved != nil && m.Origin(current) == OriginUnknown
-	return m.IsExpiry(current) || unmarked && current.Null && current.Timestamp == m.time
+	return m.IsExpiry(current) || (unmarked && current.Null && current.Timestamp == m.time)
 }
 
 // isRoundedExpiry reports whether the tombstone of an expiry is known to be the retention's. Its timestamp

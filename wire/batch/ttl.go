@@ -66,7 +66,7 @@ func rewriteTTLs(dst []byte, metas *Metas, ttlOf TTLFunc) (rewrittenMetas, error
 		}
 		ttl := ttlOf(metas.Offset(), &m)
 		us, ok := micros(ttl)
-		if !ok || ttl != 0 && ttl <= m.Delay {
+		if !ok || (ttl != 0 && ttl <= m.Delay) {
 			return r, fault("change a TTL", metas.start+start, ErrSchedule)
 		}
 		r.out = appendWithTTL(r.out, metas.c.b[start:metas.c.pos], metas.span != 0, us)

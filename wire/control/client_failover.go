@@ -141,7 +141,7 @@ func likelier(first, second error) error {
 func outranks(err, other error) bool {
 	_, silent := errors.AsType[net.Error](err)
 	_, otherSilent := errors.AsType[net.Error](other)
-	return isDown(err) && (!isDown(other) || otherSilent && !silent && !errors.Is(err, errForeign))
+	return isDown(err) && (!isDown(other) || (otherSilent && !silent && !errors.Is(err, errForeign)))
 }
 
 // absentLocally reports whether err means only that no instance responded on this host. A joined node's
@@ -225,8 +225,8 @@ func (c *Client) instances() []*url.URL { return *c.bases.Load() }
 // learn adds the instances that a cluster of joined nodes lists with each token.
 func (c *Client) learn(t TokenResponse) {
 	// Instances present certificates from the cluster's CA, each for its own host.
-	verifiable := len(c.cfg.CA) > 0 || c.cfg.TLS != nil && c.cfg.TLS.RootCAs != nil
-	if t.Instances == "" || !verifiable || c.cfg.TLS != nil && c.cfg.TLS.ServerName != "" {
+	verifiable := len(c.cfg.CA) > 0 || (c.cfg.TLS != nil && c.cfg.TLS.RootCAs != nil)
+	if t.Instances == "" || !verifiable || (c.cfg.TLS != nil && c.cfg.TLS.ServerName != "") {
 		return
 	}
 	known := c.bases.Load()

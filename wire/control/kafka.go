@@ -61,7 +61,7 @@ func (l *Log) HasDeletePolicy() bool {
 // KafkaRetention returns how long a cache keeps the records of Kafka clients, or zero if there is no
 // limit. That is its TTL, unless the cleanup policy "compact" alone was stored through Kafka.
 func (l *Log) KafkaRetention() time.Duration {
-	if l.TTL == 0 || l.HasCompactPolicy() && !l.HasDeletePolicy() {
+	if l.TTL == 0 || (l.HasCompactPolicy() && !l.HasDeletePolicy()) {
 		return 0
 	}
 	return l.TTL

@@ -62,7 +62,7 @@ func TestPatchOnlyEndsAnImport(t *testing.T) {
 		l.ImportSource = c.was
 		patch := LogPatch{ImportSource: &c.patched}
 		problems = patch.Apply(&l)
-		if accepted := len(problems) == 0; accepted != c.accepted || accepted && l.ImportSource != c.patched {
+		if accepted := len(problems) == 0; accepted != c.accepted || (accepted && l.ImportSource != c.patched) {
 			t.Errorf("from %q to %q: got %q, %v", c.was, c.patched, l.ImportSource, problems)
 		}
 	}

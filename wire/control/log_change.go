@@ -177,7 +177,7 @@ func (l *Log) HadShards(n int) bool { return hadShards(l.FirstShards, l.Shards, 
 func (d *LogDocument) HadShards(n int) bool { return hadShards(d.FirstShards, d.Shards, n) }
 
 func hadShards(first, current, n int) bool {
-	return n == current || first != 0 && first <= n && n < current
+	return n == current || (first != 0 && first <= n && n < current)
 }
 
 // CannotGrow returns the reason why the log cannot get more shards, or "" if it can.

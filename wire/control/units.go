@@ -137,7 +137,7 @@ var sizePattern = regexp.MustCompile(`^\+?(\d+(?:_\d+)*(?:\.\d+)?|\.\d+)[\s\pZ]*
 // A fraction needs a prefix, and is rounded down to whole bytes.
 func ParseBytes(s string) (int64, error) {
 	m := sizePattern.FindStringSubmatch(strings.ToLower(strings.TrimSpace(s)))
-	if m == nil || len(s) > maxQuantity || m[2] == "" && strings.Contains(m[1], ".") {
+	if m == nil || len(s) > maxQuantity || (m[2] == "" && strings.Contains(m[1], ".")) {
 		return 0, fmt.Errorf("size %.40q: want a whole number of bytes or a number with a unit, for example 1048576, 1.5GB or 10GiB", s)
 	}
 	base, unit := int64(1000), int64(1)
@@ -148,7 +148,7 @@ func ParseBytes(s string) (int64, error) {
 		unit *= base
 	}
 	n, ok := scale(strings.ReplaceAll(m[1], "_", ""), unit)
-	if !ok || n == 0 && strings.ContainsAny(m[1], "123456789") { // zero often means "no limit"
+	if !ok || (n == 0 && strings.ContainsAny(m[1], "123456789")) { // zero often means "no limit"
 		return 0, fmt.Errorf("size %.40q: out of range", s)
 	}
 	return n, nil

@@ -165,7 +165,7 @@ func (table caseTable) run(t *testing.T, dials []caseDial) {
 			began := time.Now()
 			got, tried := table.dial(t.Context())
 			at := int(time.Since(began).Milliseconds())
-			if got != d.Want || !slices.Equal(tried, d.Tried) || d.AtMs != nil && at != *d.AtMs {
+			if got != d.Want || !slices.Equal(tried, d.Tried) || (d.AtMs != nil && at != *d.AtMs) {
 				want, _ := json.Marshal(d)
 				t.Errorf("dial %d: got %s at %d ms after trying %q, want %s", i, got, at, tried, want)
 			}

@@ -156,7 +156,7 @@ func (r Race[C]) run(ctx context.Context, ips []netip.Addr, late *lookup) (C, er
 			if o.err == nil {
 				return o.conn, nil
 			}
-			if failure.err == nil || r.Unreachable != nil && r.Unreachable(failure.err) {
+			if failure.err == nil || (r.Unreachable != nil && r.Unreachable(failure.err)) {
 				failure = o
 			}
 		}

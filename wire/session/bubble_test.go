@@ -31,7 +31,7 @@ type network struct {
 func (n *network) SendPacket(p simnet.Packet) error {
 	n.mu.Lock()
 	n.sent++
-	lost := n.cut || n.loseEvery > 0 && n.sent%n.loseEvery == 0
+	lost := n.cut || (n.loseEvery > 0 && n.sent%n.loseEvery == 0)
 	n.mu.Unlock()
 	if lost {
 		return nil

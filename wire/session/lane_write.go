@@ -262,7 +262,7 @@ func (l *Lane) writeLoop() {
 			continue
 		}
 		batch := o.take()
-		if o.err != nil || batch == nil && o.finishing {
+		if o.err != nil || (batch == nil && o.finishing) {
 			for ; batch != nil; batch = o.take() {
 				l.recycle(batch)
 			}

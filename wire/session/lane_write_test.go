@@ -82,7 +82,7 @@ func TestLongQueueKeepsItsFramesInOrder(t *testing.T) {
 				if errors.Is(err, ErrLaneFull) {
 					break
 				}
-				if held += len(b); err != nil || i == 0 && held > limit {
+				if held += len(b); err != nil || (i == 0 && held > limit) {
 					t.Fatalf("the lane accepted %d bytes: %v", held, err)
 				}
 			}

@@ -119,7 +119,7 @@ func (l *quicListener) admit(ctx context.Context, info *quic.ClientInfo) (contex
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed || l.admitted >= l.cfg.MaxConns ||
-		l.cfg.MaxConnsPerAddress > 0 && l.perAddr[addr] >= l.cfg.MaxConnsPerAddress {
+		(l.cfg.MaxConnsPerAddress > 0 && l.perAddr[addr] >= l.cfg.MaxConnsPerAddress) {
 		l.cfg.Stats.RefusedConns.Add(1)
 		l.lobby.responded(info.RemoteAddr)
 		return nil, errTooMany

@@ -46,7 +46,7 @@ type pathMonitor struct {
 // wrote records that a stream accepted n bytes.
 func (m *pathMonitor) wrote(n int) {
 	m.written.Add(uint64(n))
-	if m.armed.Load() || n <= pingSize && m.sampleIfQuiet() {
+	if m.armed.Load() || (n <= pingSize && m.sampleIfQuiet()) {
 		return
 	}
 	m.arm()
@@ -163,7 +163,7 @@ func (t traffic) largePackets() uint64 {
 // mostlyLost reports whether most large packets were lost. The loss count alone is too low, because quic-go
 // omits packets that it resends after a timeout, so it is enough if most of the bytes sent were resends.
 func (t traffic) mostlyLost() bool {
-	return t.bytesLost > minPacketSize && t.mostlyResent() || t.lostBySize()
+	return (t.bytesLost > minPacketSize && t.mostlyResent()) || t.lostBySize()
 }
 
 // lostBySize reports whether several large packets were lost, while more small ones arrived. Steady small
@@ -230,7 +230,7 @@ func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
 	acked := t.rtt != 0
 	// An acknowledgement resets the resend backoff, so silence after one means nothing is missing.
 	drained := t.largePackets() == 0 && (d.acked || d.failing == 0)
-	if drained || acked && !t.mostlyLost() {
+	if drained || (acked && !t.mostlyLost()) {
 		if !d.inconclusive(t, rtt) {
 			*d = blackHoleDetector{}
 			return false
@@ -250,7 +250,7 @@ func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
 	}
 	// A packet heard in this interval may be the end of an outage. It counts from the next one.
 	heard := d.heard
-	d.heard = heard || d.failing > 0 && t.packetsReceived > 0
+	d.heard = heard || (d.failing > 0 && t.packetsReceived > 0)
 	d.failing += sampleEvery
 	d.large += t.largePackets()
 	d.acked = acked

@@ -154,7 +154,7 @@ func TestOnlyTLS13(t *testing.T) {
 		}
 	}()
 	_, err = overTLS.dial(t.Context(), ln.Addr().String(), b.Client, Config{})
-	if err == nil || !errors.Is(err, code.Protocol) && !errors.Is(err, code.Unavailable) {
+	if err == nil || (!errors.Is(err, code.Protocol) && !errors.Is(err, code.Unavailable)) {
 		t.Errorf("a server without TLS: %v", err)
 	}
 	honest(t, b)

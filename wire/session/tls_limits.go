@@ -42,7 +42,7 @@ func (l *tlsListener) sessionLimit(from netip.Addr) error {
 	if err := l.socketLimit(prefaceNew); err != nil {
 		return err
 	}
-	if len(l.sessions) >= l.cfg.MaxConns || l.cfg.MaxConnsPerAddress > 0 && l.from[from] >= l.cfg.MaxConnsPerAddress {
+	if len(l.sessions) >= l.cfg.MaxConns || (l.cfg.MaxConnsPerAddress > 0 && l.from[from] >= l.cfg.MaxConnsPerAddress) {
 		return code.New(code.Unavailable, "too many connections")
 	}
 	return nil

@@ -209,7 +209,7 @@ func (x exchangeCase) wantWhole(t *testing.T, dials int64) {
 			t.Errorf("the server got %+v of %d frames, and the client %+v of %d", atServer, x.up, atClient, x.down)
 		}
 		time.Sleep(time.Minute)
-		if n := b.sockets(); n != 1 || c.Err() != nil || dials > 0 && b.dials.Load() != dials {
+		if n := b.sockets(); n != 1 || c.Err() != nil || (dials > 0 && b.dials.Load() != dials) {
 			t.Errorf("%d sockets are left of %d, want 1 of %d; the connection: %v", n, b.dials.Load(), dials, c.Err())
 		}
 	}
@@ -313,7 +313,7 @@ func TestFaultAtEachStepOfAMove(t *testing.T) {
 				}
 				x.check = func(t *testing.T, b *pipedBroker, c Conn, atServer, atClient received) {
 					for _, r := range []received{atServer, atClient} {
-						if errors.Is(r.err, io.EOF) && !r.whole(frames) || errors.Is(r.err, code.Protocol) {
+						if (errors.Is(r.err, io.EOF) && !r.whole(frames)) || errors.Is(r.err, code.Protocol) {
 							t.Errorf("got %+v of %d frames", r, frames)
 						}
 					}

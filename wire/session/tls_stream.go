@@ -118,11 +118,11 @@ func (s *tlsStream) writeSocket(p []byte, more bool) (int, error) {
 	s.mu.Lock()
 	over := s.out
 	s.mu.Unlock()
-	if over != nil || len(p) == 0 && s.fill == 0 {
+	if over != nil || (len(p) == 0 && s.fill == 0) {
 		return 0, over
 	}
 	size := len(p)
-	if s.fill > 0 || more && len(p) < recordSize {
+	if s.fill > 0 || (more && len(p) < recordSize) {
 		if s.held == nil {
 			s.held = records.Get().(*[recordSize]byte)
 		}

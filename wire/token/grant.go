@@ -57,7 +57,7 @@ type Grant struct {
 func FullGrant() Grant { return Grant{Actions: []Action{Any}, Resource: AllResources} }
 
 func (g *Grant) has(a Action) bool {
-	if len(g.Keys) > 0 && !supportsKeys(a) || len(g.Except) > 0 && a != Publish {
+	if (len(g.Keys) > 0 && !supportsKeys(a)) || (len(g.Except) > 0 && a != Publish) {
 		return false
 	}
 	for _, have := range g.Actions {

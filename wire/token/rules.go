@@ -83,7 +83,7 @@ func (r Rules) AllowsKey(resource string, key []byte) bool {
 		case !applies:
 		case kind == ruleExcept:
 			applies = !topic.Match(p, key)
-		case kind == ruleAllKeys || key != nil && topic.Match(p, key):
+		case kind == ruleAllKeys || (key != nil && topic.Match(p, key)):
 			return true
 		}
 	}

@@ -53,7 +53,7 @@ func Validate(pattern string) error {
 func Match(pattern string, key []byte) bool {
 	// Levels are short, so comparing bytes is faster than searching for each separator first.
 	for p, k := 0, 0; ; p, k = p+1, k+1 { // both are at the start of a level
-		oneByte := p+1 == len(pattern) || p+1 < len(pattern) && pattern[p+1] == '/'
+		oneByte := p+1 == len(pattern) || (p+1 < len(pattern) && pattern[p+1] == '/')
 		switch {
 		case oneByte && pattern[p] == '#':
 			return p+1 == len(pattern)
@@ -91,7 +91,7 @@ func Contains(wider, narrower string) bool {
 			return !moreW
 		}
 		n, restN, moreN := strings.Cut(narrower, "/")
-		if n == anyLevels || w != anyLevel && w != n {
+		if n == anyLevels || (w != anyLevel && w != n) {
 			return false
 		}
 		switch {
@@ -116,7 +116,7 @@ func ContainsPrefix(pattern, prefix string) bool {
 		if !more {
 			return p == anyLevel && restP == anyLevels
 		}
-		if !moreP || p != anyLevel && p != level {
+		if !moreP || (p != anyLevel && p != level) {
 			return false
 		}
 		pattern, prefix = restP, rest

@@ -255,7 +255,7 @@ func FuzzMatch(f *testing.F) {
 	f.Fuzz(func(t *testing.T, pattern, key, other string) {
 		got, want := topic.Match(pattern, []byte(key)), reference(strings.Split(pattern, "/"), strings.Split(key, "/"))
 		valid := topic.Validate(pattern) == nil
-		if got && !want || valid && !got && want {
+		if (got && !want) || (valid && !got && want) {
 			t.Fatalf("%q on %q: %v", pattern, key, got)
 		}
 		if !valid {

@@ -241,7 +241,7 @@ func (c Claim) best(s Samples) Operand {
 		if m.N == 0 {
 			continue
 		}
-		if !found || c.AtMost == 0 && m.Median > value || c.AtMost > 0 && m.Median < value {
+		if !found || (c.AtMost == 0 && m.Median > value) || (c.AtMost > 0 && m.Median < value) {
 			best, value, found = o, m.Median, true
 		}
 	}

@@ -26,7 +26,7 @@ func (s *Shard) values() map[string]wire.Entry {
 				break
 			}
 			e := entryOf(bt, r.Offset(), &rec)
-			if e.Kind != wire.EntryValue || e.Expires != 0 && e.Expires <= now {
+			if e.Kind != wire.EntryValue || (e.Expires != 0 && e.Expires <= now) {
 				delete(out, string(rec.Key))
 				continue
 			}
@@ -132,7 +132,7 @@ func (b *Broker) list(f *wire.List) *wire.Listed {
 	}
 	for _, key := range slices.Sorted(maps.Keys(now)) {
 		e := now[key]
-		if !f.Filter.Matches(e.Key) || f.HasAfter && key <= f.After {
+		if !f.Filter.Matches(e.Key) || (f.HasAfter && key <= f.After) {
 			continue
 		}
 		if len(ok.Entries) == limit {

@@ -154,7 +154,7 @@ func (b *Broker) query(f *wire.GroupQuery) (*wire.GroupInfos, error) {
 	l := b.byID[f.Log]
 	ok := &wire.GroupInfos{Shard: f.Shard}
 	for _, name := range slices.Sorted(maps.Keys(b.groups[l.ID])) {
-		if f.Group != "" && name != f.Group || name <= f.After {
+		if (f.Group != "" && name != f.Group) || name <= f.After {
 			continue
 		}
 		if len(ok.Infos) == b.page(int(f.Limit)) {
@@ -220,7 +220,7 @@ func (b *Broker) browse(f *wire.Browse) *wire.Browsed {
 			has := !f.HasHeader || slices.ContainsFunc(rec.Headers, func(h batch.Header) bool {
 				return h.Key == f.Header && string(h.Value) == string(f.HeaderValue)
 			})
-			if m.State&f.States == 0 || f.HasAfter && o <= f.After || !has || f.Filter.Kind != wire.FilterAll && !f.Filter.Matches(rec.Key) {
+			if m.State&f.States == 0 || (f.HasAfter && o <= f.After) || !has || (f.Filter.Kind != wire.FilterAll && !f.Filter.Matches(rec.Key)) {
 				continue
 			}
 			if len(ok.Messages) == b.page(int(f.Limit)) {

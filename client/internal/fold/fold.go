@@ -285,7 +285,7 @@ func (w *Watch) Ended(ordinal int, at Start) {
 // Gap records that a shard's live changes below the given offset are permanently missing.
 func (w *Watch) Gap(ordinal int, to uint64) Outcome {
 	s := &w.shards[ordinal]
-	if s.state == Asked || (s.state == Replay || s.state == Live) && s.from < to {
+	if s.state == Asked || ((s.state == Replay || s.state == Live) && s.from < to) {
 		return MustReset
 	}
 	return GoOn
@@ -397,6 +397,6 @@ func (w *Watch) Position(ordinal int, at Start) Start {
 // If listing is set, more pages may still arrive from the previous leader.
 func (w *Watch) SnapshotAtRisk(ordinal int, generation uint64, listing bool) bool {
 	s := &w.shards[ordinal]
-	ahead := listing || s.asOf > s.next || len(s.newer) > 0 && s.newest >= s.next
+	ahead := listing || s.asOf > s.next || (len(s.newer) > 0 && s.newest >= s.next)
 	return s.placed && ahead && s.fromGeneration < generation
 }

@@ -178,7 +178,7 @@ func (r *rig) lose() {
 // page reads a page of every shard's snapshot, up to the same key, and gives it to the reader. Its
 // entries may be up to lag records newer than its position.
 func (r *rig) page(upTo string, lag uint64) {
-	if !r.listing || !r.w.Placed() || upTo <= r.after && upTo != "" {
+	if !r.listing || !r.w.Placed() || (upTo <= r.after && upTo != "") {
 		return
 	}
 	last := upTo == ""
@@ -190,7 +190,7 @@ func (r *rig) page(upTo string, lag uint64) {
 		now := r.logs[i].values()
 		for n := range 5 {
 			k := key(i, n)
-			if k <= r.after || !last && k > upTo {
+			if k <= r.after || (!last && k > upTo) {
 				continue
 			}
 			r.versions[k] = asOf // exclusive
@@ -228,7 +228,7 @@ func (r *rig) take() bool {
 			between++
 		}
 	}
-	if between > skipped || between < skipped && !r.conflate {
+	if between > skipped || (between < skipped && !r.conflate) {
 		r.fail("key %s: %d changes from offset %d to %d, but %d were reported as skipped", c.Key, between, next, c.Offset, skipped)
 	}
 	delete(r.state, c.Key)

@@ -59,7 +59,7 @@ func (w *Watch) Take() (c *Change, ordinal, skipped int, ok bool) {
 		}
 		w.compact()
 		s := &w.shards[it.ordinal]
-		seen := s.inSnapshot(it.change, w.newest == nil || len(w.queue) == 0 && len(s.hold) == 0 && s.next >= s.asOf)
+		seen := s.inSnapshot(it.change, w.newest == nil || (len(w.queue) == 0 && len(s.hold) == 0 && s.next >= s.asOf))
 		if !seen {
 			return it.change, it.ordinal, it.skipped, true
 		}

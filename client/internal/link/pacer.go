@@ -102,7 +102,7 @@ func (p *Pacer) dial(ctx context.Context, address string, wanted func() bool, co
 	if mine != nil {
 		defer p.endProbe(address, mine)
 	}
-	if pause > 0 && !wait.Sleep(ctx, pause) || !wanted() {
+	if (pause > 0 && !wait.Sleep(ctx, pause)) || !wanted() {
 		return nil, nil
 	}
 	w, began := p.Waits(address), time.Now()

@@ -35,7 +35,7 @@ func TestNamedProducerResumes(t *testing.T) {
 	again.settle(t.Fatalf)
 	for v, want := range []error{nil, code.OutOfOrder, nil, nil, nil} {
 		got := again.fate[v]
-		if want == nil && got != nil || want != nil && (got == nil || !errors.Is(got, want) || got.Class != code.ClassFatal) {
+		if (want == nil && got != nil) || (want != nil && (got == nil || !errors.Is(got, want) || got.Class != code.ClassFatal)) {
 			t.Errorf("sequence %d: %v, want %v", v+1, got, want)
 		}
 	}
@@ -97,7 +97,7 @@ func TestNamedProducerSkipsNoSequence(t *testing.T) {
 		r.collect()
 		r.check(t.Fatalf, true)
 		for v := 2; v <= 5; v++ {
-			if e := r.fate[v]; e == nil || e.Code != code.Closed && name != "aborted" {
+			if e := r.fate[v]; e == nil || (e.Code != code.Closed && name != "aborted") {
 				t.Errorf("%s: batch %d ended with %v", name, v, e)
 			}
 		}

@@ -115,7 +115,7 @@ func (l *line) hasDue(now time.Time) bool {
 // Wake returns when Ready may become true without an event; zero for never.
 func (b *Book) Wake(shard uint32, now time.Time) time.Time {
 	l := b.lines[shard]
-	if l == nil || !l.up || l.open == nil && len(l.waiting) == 0 || b.windowFull(l) || !l.notBefore.After(now) {
+	if l == nil || !l.up || (l.open == nil && len(l.waiting) == 0) || b.windowFull(l) || !l.notBefore.After(now) {
 		return time.Time{}
 	}
 	return l.notBefore

@@ -200,7 +200,7 @@ func (w *Window) reserve(s *Share, now time.Time) {
 func (w *Window) advance(now time.Time) {
 	overdue := patience + 4*w.least
 	for open := false; len(w.waiting) > 0; {
-		if open = open && !w.full() || w.reopens(); open {
+		if open = (open && !w.full()) || w.reopens(); open {
 			s := w.waiting[0]
 			w.waiting[0], w.waiting, s.queued = nil, w.waiting[1:], false
 			w.reserve(s, now)

@@ -122,7 +122,7 @@ func (l *Ledger) End(t Tag, a Answer) {
 func (l *Ledger) acked(t Tag, a Answer, read place, early bool) {
 	s := l.account(a.Shard)
 	if p := s.placed[t.Producer]; !a.Duplicate {
-		if p.n > t.N && p.offset < a.Offset || p.n < t.N && p.n > 0 && p.offset >= a.Offset {
+		if (p.n > t.N && p.offset < a.Offset) || (p.n < t.N && p.n > 0 && p.offset >= a.Offset) {
 			l.report(ProducerOrder, a.Shard, a.Offset, "%s is acknowledged there, its record %d at %d", t, p.n, p.offset)
 		}
 		if p.n < t.N {

@@ -119,7 +119,7 @@ func TestLedger(t *testing.T) {
 				l.Close(s, 1)
 			}
 			found := l.Violations()
-			if c.want == 0 && len(found) > 0 || c.want != 0 && (len(found) == 0 || found[0].Kind != c.want) {
+			if (c.want == 0 && len(found) > 0) || (c.want != 0 && (len(found) == 0 || found[0].Kind != c.want)) {
 				t.Errorf("found %v, want %v", found, c.want)
 			}
 		})

@@ -178,7 +178,7 @@ func (j *Journal) begin(c *call) error {
 		return fmt.Errorf("%s and %s cannot be checked on the same log", earlier[0].Op, c.Op)
 	case (keyed || locking) && c.Key == "":
 		return fmt.Errorf(`%s requires "key"`, c.Op)
-	case (!keyed && c.Op != holder || op == cache.Put) && c.Value == nil:
+	case ((!keyed && c.Op != holder) || op == cache.Put) && c.Value == nil:
 		return fmt.Errorf(`%s requires "value"`, c.Op)
 	case op == cache.Add && c.Delta == nil:
 		return errors.New(`add requires "delta"`)
@@ -195,7 +195,7 @@ func (j *Journal) begin(c *call) error {
 func (j *Journal) end(c *call) error {
 	switch op, r := cacheOps[c.Op], c.result; {
 	case c.outcome != history.Acked:
-	case op != 0 && (r.Version == nil || *r.Version == 0 && op != cache.Get):
+	case op != 0 && (r.Version == nil || (*r.Version == 0 && op != cache.Get)):
 		return fmt.Errorf(`the result of %s requires "version"`, c.Op)
 	case op == cache.Get && *r.Version != 0 && r.Value == nil:
 		return errors.New(`the result of get requires "value", or version 0 for an absent key`)

@@ -70,7 +70,7 @@ func ParsePoint(text string) (p Point, occurrence int, err error) {
 		}
 		words = words[:3]
 	}
-	if len(words) != 3 || words[0] != "before" && words[0] != "after" {
+	if len(words) != 3 || (words[0] != "before" && words[0] != "after") {
 		return p, 0, fmt.Errorf(`%.80q: want before or after, an operation and a log, as in "before ack mail #2"`, text)
 	}
 	p = Point{After: words[0] == "after", Kind: Kind(words[1]), Log: words[2], Shard: AnyShard}

@@ -33,7 +33,7 @@ func (r *register) observe(version uint64, value int64) error {
 	if r.version == 0 || version < r.version { // an instance without its store serves an old catalog
 		return nil
 	}
-	explained := value == r.value || version > r.version && slices.Contains(r.inDoubt, value)
+	explained := value == r.value || (version > r.version && slices.Contains(r.inDoubt, value))
 	if !explained {
 		return fmt.Errorf("version %d has the value %d, but version %d had %d, and only %v were in doubt",
 			version, value, r.version, r.value, r.inDoubt)

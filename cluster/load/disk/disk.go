@@ -204,7 +204,7 @@ func write(ctx context.Context, l log, f Fsync, most int64, h *hdrhistogram.Hist
 		if err := l.append(); err != nil {
 			return n, err
 		}
-		if f == Always || f == Interval && begin.Sub(last) >= FlushEvery {
+		if f == Always || (f == Interval && begin.Sub(last) >= FlushEvery) {
 			if err := l.flush(); err != nil {
 				return n, err
 			}

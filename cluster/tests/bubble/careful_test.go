@@ -128,7 +128,7 @@ func TestKeysBeyondTheLimitAreRefusedTogether(t *testing.T) {
 			futures[i] = k.PutAsync(t.Context(), fmt.Sprint(i%3*i), nil) // every third overwrites the key
 		}
 		for i, f := range futures {
-			if _, err := f.Wait(t.Context()); (err == nil) != (i%3 == 0) || err != nil && !errors.Is(err, client.ErrTooMany) {
+			if _, err := f.Wait(t.Context()); (err == nil) != (i%3 == 0) || (err != nil && !errors.Is(err, client.ErrTooMany)) {
 				t.Fatalf("put %d: %v", i, err)
 			}
 		}

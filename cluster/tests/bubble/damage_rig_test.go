@@ -386,7 +386,7 @@ func (r *damageRig) checkRecords() {
 	var next uint64
 	for got, err := range s.Records(soon(r.t)) {
 		index, rec := r.recordOf(must(got, err)(r.t).Value)
-		if read[index] || rec.stored && rec.offset != got.Offset {
+		if read[index] || (rec.stored && rec.offset != got.Offset) {
 			r.t.Fatalf("record %d was stored at offset %d, and is read at %d", index, rec.offset, got.Offset)
 		}
 		if len(read) > 0 && got.Offset != next && (got.Gap == nil || *got.Gap != client.Gap{From: next, To: got.Offset, Reason: got.Gap.Reason}) {

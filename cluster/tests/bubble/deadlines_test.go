@@ -94,7 +94,7 @@ func TestDeliveryTimeoutHoldsWhileTheNodeDoesNotRead(t *testing.T) {
 						}
 					}
 					_, err := futures[0].Wait(t.Context())
-					if !errors.Is(err, client.ErrTimeout) || round == 0 && client.AsError(err).Class != client.Unknown {
+					if !errors.Is(err, client.ErrTimeout) || (round == 0 && client.AsError(err).Class != client.Unknown) {
 						t.Errorf("round %d: the first record ended with %v", round, err)
 					}
 				}

@@ -213,7 +213,7 @@ func TestOnlyCopyWithMissingSegmentIsQuarantinedUntilRepaired(t *testing.T) {
 		n.Stop()
 		n.Boot()
 		x.awaitOnline()
-		if left <= 0 || preset != control.PresetQueue && n.keysIn(t, "shards") != left+1 {
+		if left <= 0 || (preset != control.PresetQueue && n.keysIn(t, "shards") != left+1) {
 			t.Errorf("%d records remained after the repair, and there are now %d", left, n.keysIn(t, "shards"))
 		}
 	})

@@ -141,7 +141,7 @@ func (d linkedDialer) DialContext(ctx context.Context, network, address string) 
 	d.cluster.mu.Unlock()
 	lost := func() bool {
 		life := time.Duration(d.cluster.socketLife.Load())
-		return dropped.Load() || life > 0 && time.Since(opened) > life
+		return dropped.Load() || (life > 0 && time.Since(opened) > life)
 	}
 	relay := func(path *netem.Path, dst, src net.Conn) {
 		_ = path.UnclampedStream(d.life, leakyWriter{dst, lost}, src)

@@ -85,7 +85,7 @@ func TestFindReadsShardsAhead(t *testing.T) {
 			t.Fatalf("found %d messages in %d round trips", len(found), trips)
 		}
 		for i, m := range found[1:] {
-			if before := found[i]; m.Shard < before.Shard || m.Shard == before.Shard && m.Offset <= before.Offset {
+			if before := found[i]; m.Shard < before.Shard || (m.Shard == before.Shard && m.Offset <= before.Offset) {
 				t.Errorf("%s follows %s", m.ID(), before.ID())
 			}
 		}

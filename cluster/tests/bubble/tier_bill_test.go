@@ -160,7 +160,7 @@ func (x *billed) idle(records int, day time.Duration, expire bool) {
 		time.Sleep(day / 24)
 		info := must(g.Info(x.t.Context(), client.Counted()))(x.t)
 		marked := expire && info.Ready > 0 // some of those may have just expired
-		if !info.Exact && !marked || info.Ready+info.Totals.Expired != uint64(records) || expire && hour == 23 && info.Ready > 0 {
+		if (!info.Exact && !marked) || info.Ready+info.Totals.Expired != uint64(records) || (expire && hour == 23 && info.Ready > 0) {
 			x.t.Fatalf("count %d: %+v", hour, info)
 		}
 	}

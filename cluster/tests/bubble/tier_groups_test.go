@@ -29,7 +29,7 @@ func TestColdBacklogIsCountedAndExpiresAfterOneDownload(t *testing.T) {
 				t.Helper()
 				info := must(g.Info(t.Context(), client.Counted()))(t)
 				ended := uint64(x.records-oldest) - ready - delayed
-				if !info.Exact || info.Ready != ready || info.Delayed != delayed || !info.Oldest.Equal(x.times[oldest]) || dead && info.Dead != ended {
+				if !info.Exact || info.Ready != ready || info.Delayed != delayed || !info.Oldest.Equal(x.times[oldest]) || (dead && info.Dead != ended) {
 					t.Fatalf("want %d ready and %d delayed since %v, got %+v", ready, delayed, x.times[oldest], info)
 				}
 			}

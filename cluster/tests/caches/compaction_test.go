@@ -131,7 +131,7 @@ func testCompactionIsNotReportedAsLoss(t *testing.T) {
 		if r.Gap != nil {
 			t.Errorf("unexpected gap %+v", *r.Gap)
 		}
-		if r.Offset < next || next < 20 && r.Offset != next {
+		if r.Offset < next || (next < 20 && r.Offset != next) {
 			t.Errorf("the offset jumped from %d to %d without a gap", next, r.Offset)
 		}
 		next = r.Offset + 1

@@ -199,7 +199,7 @@ func testDeadlinesOverRestarts(t *testing.T) {
 		t.Errorf("the 30d key expires at %v, want %v as before", e.Expires, ends["30d"])
 	}
 	for key := range ttls {
-		if got := w.told(client.Expired, key); got > 1 || got == 0 && key != "30d" {
+		if got := w.told(client.Expired, key); got > 1 || (got == 0 && key != "30d") {
 			t.Errorf("got an expiry event for %s %d times", key, got)
 		}
 	}
@@ -253,7 +253,7 @@ func testExtremeTimesToLive(t *testing.T) {
 				err = errors.New(problems[0].String())
 			}
 		}
-		if (err != nil) != (want < 0) || err == nil && time.Duration(d) != want {
+		if (err != nil) != (want < 0) || (err == nil && time.Duration(d) != want) {
 			t.Errorf("TTL %q was parsed as %v, %v", text, time.Duration(d), err)
 		}
 	}

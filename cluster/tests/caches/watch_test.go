@@ -165,7 +165,7 @@ func hasHole(t *testing.T, c *client.Client, shard int, offset uint64) bool {
 	defer s.Close()
 	var next uint64
 	for r, err := range s.Records(ctx) {
-		if err != nil || r.Offset > next && r.Offset >= offset {
+		if err != nil || (r.Offset > next && r.Offset >= offset) {
 			return err == nil
 		}
 		next = r.Offset + 1
@@ -211,7 +211,7 @@ func testDeleteAroundCompaction(t *testing.T) {
 				switch told := x.told(client.Deleted, "a"); {
 				case from < deleted && told == 0 && x.resets == 0:
 					t.Errorf("a watch from version %d missed the deletion at version %d", from, deleted)
-				case told > 1 || from >= deleted && told > 0:
+				case told > 1 || (from >= deleted && told > 0):
 					t.Errorf("a watch from version %d got %d events for the deletion at version %d", from, told, deleted)
 				case x.told(client.Put, "a") > 0:
 					t.Errorf("a watch from version %d got a put of the deleted key", from)

@@ -134,7 +134,7 @@ func testCompareAndSet(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if won.Load() > 1 || won.Load() == 0 && unknown.Load() == 0 {
+		if won.Load() > 1 || (won.Load() == 0 && unknown.Load() == 0) {
 			t.Errorf("round %d: %d writers succeeded, want 1", round, won.Load())
 		}
 		if version = next.Load(); won.Load() == 0 {

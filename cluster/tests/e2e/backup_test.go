@@ -154,7 +154,7 @@ func staysConnected(t *testing.T, c *client.Client, live *client.Cache, restores
 		}
 		for r, err := range sub.Records(within(t)) {
 			ok(r, err)
-			if cut = cut || r.Gap != nil && r.Gap.Reason == client.GapCut; string(r.Key) == want[len(want)-1] {
+			if cut = cut || (r.Gap != nil && r.Gap.Reason == client.GapCut); string(r.Key) == want[len(want)-1] {
 				break
 			}
 		}

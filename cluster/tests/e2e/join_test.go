@@ -85,7 +85,7 @@ func TestJoinIsRefusedWithItsCauseAndTokensStaySecret(t *testing.T) {
 	} {
 		p.Spawn()
 		exit := p.Wait()
-		if output += exit.Stderr; exit.Code != 4 && exit.Code != 2 || !strings.Contains(exit.Stderr, cause) {
+		if output += exit.Stderr; (exit.Code != 4 && exit.Code != 2) || !strings.Contains(exit.Stderr, cause) {
 			t.Errorf("want %q, got %v: %s", cause, exit, exit.Stderr)
 		}
 		if files, _ := os.ReadDir(p.Data()); len(files) > 0 {

@@ -167,7 +167,7 @@ func TestPeerSettingsThatCannotWorkAreRefused(t *testing.T) {
 	} {
 		p.Spawn()
 		exit := p.Wait()
-		if files, _ := os.ReadDir(p.Data()); exit.Code != 2 && exit.Code != refused || !strings.Contains(exit.Stderr, cause) || len(files) > 0 {
+		if files, _ := os.ReadDir(p.Data()); (exit.Code != 2 && exit.Code != refused) || !strings.Contains(exit.Stderr, cause) || len(files) > 0 {
 			t.Errorf("want %q, got %v and %v: %s", cause, exit, files, exit.Stderr)
 		}
 	}

@@ -235,7 +235,7 @@ func TestFilesOfTheFirstStartSurviveAPowerCutOfExt4(t *testing.T) {
 	after := read()
 	for name, want := range before {
 		// The node writes the catalog in the background, and may have been stopped before a flush.
-		if got, ok := after[name]; !ok || got != want && filepath.Ext(name) != ".db" {
+		if got, ok := after[name]; !ok || (got != want && filepath.Ext(name) != ".db") {
 			t.Errorf("%s had %d bytes, and is missing or differs (%d bytes)", name, len(want), len(got))
 		}
 	}

@@ -220,7 +220,7 @@ func TestLostPrimaryLeavesAPrefixAndTheReportCoversTheLoss(t *testing.T) {
 				end, _ := report.Shard("s", ack.Shard)
 				offset, kept := served[ack.value]
 				covered := ack.Offset >= end.NextOffset && ack.at.After(end.AsOf)
-				if end.AsOf.Before(began) || kept == covered || kept && offset != ack.Offset {
+				if end.AsOf.Before(began) || kept == covered || (kept && offset != ack.Offset) {
 					t.Fatalf("%+v: kept is %v, at offset %d; the report says %+v", ack, kept, offset, end)
 				}
 			}

@@ -100,7 +100,7 @@ func (d *disk) Actions(to []act) []act {
 	if d.flushed < d.written {
 		to = append(to, act{"flush", 0})
 	}
-	if d.acked < d.flushed || d.broken && d.acked < d.written {
+	if d.acked < d.flushed || (d.broken && d.acked < d.written) {
 		to = append(to, act{"acknowledge", 0})
 	}
 	if d.crashes > 0 {

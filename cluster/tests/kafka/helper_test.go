@@ -270,7 +270,7 @@ func (c *socket) call(version int16, r kmsg.Request) kmsg.Response {
 func (c *socket) expectClosed() {
 	c.tb.Helper()
 	var timeout net.Error
-	if b, err := c.frame(); err == nil || errors.As(err, &timeout) && timeout.Timeout() {
+	if b, err := c.frame(); err == nil || (errors.As(err, &timeout) && timeout.Timeout()) {
 		c.tb.Fatalf("the connection stays open: %d bytes, %v", len(b), err)
 	}
 }
@@ -331,7 +331,7 @@ func (c *socket) fetch(topic string, offset int64, wait time.Duration) kmsg.Fetc
 
 func expectCode(tb testing.TB, what string, got int16, want *kerr.Error) {
 	tb.Helper()
-	if want == nil && got != 0 || want != nil && got != want.Code {
+	if (want == nil && got != 0) || (want != nil && got != want.Code) {
 		tb.Errorf("%s: got %v, want %v", what, kerr.ErrorForCode(got), want)
 	}
 }

@@ -262,7 +262,7 @@ func (s *server) mustLogIn(c credential) *socket {
 func (s *server) expectDenied(what string, c credential) string {
 	s.tb.Helper()
 	_, err := s.tryLogin(c)
-	if err == nil || errors.Is(err, os.ErrDeadlineExceeded) || c.mechanism != "" && !errors.Is(err, kerr.SaslAuthenticationFailed) {
+	if err == nil || errors.Is(err, os.ErrDeadlineExceeded) || (c.mechanism != "" && !errors.Is(err, kerr.SaslAuthenticationFailed)) {
 		s.tb.Fatalf("%s is not denied: %v", what, err)
 	}
 	return err.Error()

@@ -80,7 +80,7 @@ func deleteGroup(tb testing.TB, c *control.Client, name string) error {
 		if uncertain && errors.Is(err, code.NotFound) {
 			return nil
 		}
-		uncertain = uncertain || err != nil && code.From(err).Class == code.ClassUnknown
+		uncertain = uncertain || (err != nil && code.From(err).Class == code.ClassUnknown)
 		return err
 	})
 }

@@ -78,7 +78,7 @@ func (s *server) expectValues(name string, want map[string]string) {
 	cache := s.connect().Cache(name)
 	for _, key := range keys {
 		e, err := cache.Get(ctx, key)
-		if string(e.Value) != want[key] || err != nil && (want[key] != "" || !errors.Is(err, client.ErrNotFound)) {
+		if string(e.Value) != want[key] || (err != nil && (want[key] != "" || !errors.Is(err, client.ErrNotFound))) {
 			s.tb.Errorf("get %s: %q, %v; want %q", key, e.Value, err, want[key])
 		}
 	}

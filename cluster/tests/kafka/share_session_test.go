@@ -44,7 +44,7 @@ func (m sessionMember) acknowledge(want *kerr.Error, status kgo.AckStatus, recor
 	m.tb.Helper()
 	m.MarkAcks(status, records...)
 	must(m.tb, m.FlushAcks(within(m.tb)))
-	if err := <-m.results; want == nil && err != nil || want != nil && fmt.Sprint(err) != want.Error() {
+	if err := <-m.results; (want == nil && err != nil) || (want != nil && fmt.Sprint(err) != want.Error()) {
 		m.tb.Fatalf("%v: got %v, want %v", status, err, want)
 	}
 }

@@ -108,7 +108,7 @@ func TestRunsBetweenSkipsShareABatchWithinAnEpoch(t *testing.T) {
 		for _, b := range batchHeaders(t, c.fetch("t", from, patience/2)) {
 			from = b.FirstOffset + int64(b.LastOffsetDelta) + 1
 			batches++
-			if b.FirstOffset < 1100 && (from > 1100 || b.PartitionLeaderEpoch != before) || b.FirstOffset >= 1100 && b.PartitionLeaderEpoch != after {
+			if (b.FirstOffset < 1100 && (from > 1100 || b.PartitionLeaderEpoch != before)) || (b.FirstOffset >= 1100 && b.PartitionLeaderEpoch != after) {
 				t.Errorf("the offsets %d to %d have the epoch %d", b.FirstOffset, from, b.PartitionLeaderEpoch)
 			}
 			if b.NumRecords > 100 && b.Attributes&7 != 1 {

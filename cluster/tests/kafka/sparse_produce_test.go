@@ -117,7 +117,7 @@ func testQuotaDelaysPipelinedImports(t *testing.T) {
 		expectOffset(t, "import", c.receive(produceRequest("", nil)).(*kmsg.ProduceResponse).Topics[0].Partitions[0], i*size)
 	}
 	// Runs that follow a refused one must cost neither quota nor a pause each.
-	if took := time.Since(began); took < 2*time.Second || hasBuildTag("synctests") && took > 4500*time.Millisecond {
+	if took := time.Since(began); took < 2*time.Second || (hasBuildTag("synctests") && took > 4500*time.Millisecond) {
 		t.Errorf("the quota allowed 800 records in %v", took)
 	}
 	c.expectPartition(requests*size, offsets...)

@@ -98,7 +98,7 @@ func (x *transactor) transact(ctx context.Context, c *kgo.Client) error {
 func (x *transactor) judge(reader string, seen map[string]int) {
 	for number, known := range x.outcomes {
 		n := seen[fmt.Sprint(x.name, " ", number)]
-		if n != 0 && n != partitions || n == 0 && known == acknowledged || n > 0 && known == neverCommitted {
+		if (n != 0 && n != partitions) || (n == 0 && known == acknowledged) || (n > 0 && known == neverCommitted) {
 			x.tb.Errorf("%s sees %d records of transaction %d of %s, whose outcome is %d", reader, n, number, x.name, known)
 		}
 	}

@@ -104,5 +104,5 @@ func (c catcher) failed(got outcome) bool {
 	}
 	// A crash outside the test's goroutine prints no result.
 	started := strings.Contains(got.out, "=== RUN   "+c.test+"\n")
-	return strings.Contains(got.out, "--- FAIL: "+c.test+" ") || started && crash.MatchString(got.out)
+	return strings.Contains(got.out, "--- FAIL: "+c.test+" ") || (started && crash.MatchString(got.out))
 }

@@ -59,8 +59,8 @@ func callRules() []mutation {
 			name: "call-owner-is-not-checked",
 			why:  "Q19: a publisher would read the replies of others.",
 			file: core,
-			old:  "if !known || o.Owner != ev.Owner && !ev.AnyOwner {",
-			new:  "if !known {",
+			old:  "if !known || (o.Owner != ev.Owner && !ev.AnyOwner) { // one error, so that a caller cannot detect the calls of others",
+			new:  "if !known { // one error, so that a caller cannot detect the calls of others",
 
 			caught: by(sim, "TestCallsSurviveRestarts"),
 		},

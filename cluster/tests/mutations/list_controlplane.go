@@ -138,7 +138,7 @@ func providerRules() []mutation {
 		},
 		{
 			name: "provider-splits-every-claim", why: `The group "former admins" would get the role of "admins".`,
-			file: plane + "/internal/sso/claims.go", old: `name != "scope" && name != "scp" || `, new: "",
+			file: plane + "/internal/sso/claims.go", old: "if (name != \"scope\" && name != \"scp\") || json.Unmarshal(c[name], &scopes) != nil {", new: "if json.Unmarshal(c[name], &scopes) != nil {",
 			caught: by(plane, "TestOnlyScopesAreSplitAtSpaces"),
 		},
 		{

@@ -42,8 +42,8 @@ func deliveryRules() []mutation {
 			name: "return-an-expired-key",
 			why:  "A key is absent from its deadline on, even before the sweep reaches it.",
 			file: "broker/cache/cache.go",
-			old:  "	return e.Until != 0 && e.Until <= a.now || ",
-			new:  "	return ",
+			old:  "return (e.Until != 0 && e.Until <= a.now) || e.Sequence < a.sequence || (!e.Carried && e.Offset < a.offset)",
+			new:  "return e.Sequence < a.sequence || (!e.Carried && e.Offset < a.offset)",
 
 			caught: by("broker/cache", "TestReadsAgainstAModel"),
 		},

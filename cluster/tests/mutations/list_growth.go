@@ -18,8 +18,8 @@ func growthRules() []mutation {
 			name: "growth-merge-fewer-shards",
 			why:  "A restored catalog would make the records of added shards unreachable (S2).",
 			file: "controlplane/internal/coordinator/recover.go",
-			old:  " && l.Shards >= stored.Shards:",
-			new:  ":",
+			old:  "case !ok || (l.Version > stored.Version && l.Shards >= stored.Shards): // a merge never removes shards",
+			new:  "case !ok || l.Version > stored.Version: // a merge never removes shards",
 
 			caught: by("controlplane/internal/coordinator", "TestMergeOfARestoredCatalogLosesNoShard"),
 		},

@@ -28,7 +28,7 @@ func joinRules() []mutation {
 		},
 		{
 			name: "confirm-a-read-by-an-earlier-heartbeat", why: "A leader that was frozen and deposed would serve an old catalog.",
-			file: raftdb + "/followers.go", old: " && latest.number > since.number", new: "",
+			file: raftdb + "/followers.go", old: "if id == leader || (latest.term == since.term && latest.number > since.number) {", new: "if id == leader || latest.term == since.term {",
 			caught: by(raftdb, "TestOnlyLaterRequestsOfTheTermConfirmARead"),
 		},
 		{

@@ -166,8 +166,8 @@ func journalRules() []mutation {
 		{
 			name: "journal-segment-flush-is-skipped", why: "S2: a segment is flushed before its successor is created, and before a write-back frees its entries.",
 			file: "storage/flush.go",
-			old:  " && !l.journaled ||",
-			new:  " ||",
+			old:  "if err != nil || (flushed >= target && !l.journaled) || s == nil || s.h == nil {",
+			new:  "if err != nil || flushed >= target || s == nil || s.h == nil {",
 
 			caught: by(tests, "TestJournalPowerCut"),
 		},
@@ -246,8 +246,8 @@ func journalRules() []mutation {
 		{
 			name: "journal-trusts-a-correction", why: "Wider damage can imitate one flipped bit.",
 			file: "storage/internal/journal/replay.go",
-			old:  "corrected && !batchesIntact(entries)",
-			new:  "false",
+			old:  "if !ok || (corrected && !batchesIntact(entries)) {",
+			new:  "if !ok || false {",
 
 			caught: by("storage/internal/journal", "TestDamageThatImitatesOneBitIsNotCorrected"),
 		},

@@ -18,8 +18,8 @@ func kafkaFetchRules() []mutation {
 			name: "kafka-fetch-prepared-records-in-a-dropped-codec",
 			why:  "A consumer would get a codec that its topic no longer declares.",
 			file: "kafka/internal/fetch/partition_reader.go",
-			old:  "limit >= r.lastLimit && codecs == r.codecs\n",
-			new:  "limit >= r.lastLimit\n",
+			old:  "return r.prepared == nil || (limit >= r.lastLimit && codecs == r.codecs)",
+			new:  "return r.prepared == nil || limit >= r.lastLimit",
 
 			caught: by("cluster/tests/kafka", "TestChangeOfCodecAppliesToTheNextFetch"),
 		},

@@ -161,7 +161,7 @@ func TestCertificateRotation(t *testing.T) {
 	reload := func(wantNew bool, says string) {
 		t.Helper()
 		changed, err := info.ReloadCertificates()
-		if changed != wantNew || (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+		if changed != wantNew || (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
 			t.Fatalf("reload: %v, %v; want %v, %q", changed, err, wantNew, says)
 		}
 	}

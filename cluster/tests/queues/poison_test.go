@@ -100,7 +100,7 @@ func TestCrashingJobUsesOnlyItsOwnAttempts(t *testing.T) {
 					}
 				}
 				// With one attempt, the jobs of the other handlers cannot run again.
-				if len(innocent) >= x.handlers || x.attempts > 1 && len(innocent) > 0 {
+				if len(innocent) >= x.handlers || (x.attempts > 1 && len(innocent) > 0) {
 					t.Errorf("jobs %v are dead letters", innocent)
 				}
 				if i := w.info(); r.started[poison] == 0 || i.Dead != uint64(len(innocent)+1) {

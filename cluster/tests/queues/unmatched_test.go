@@ -39,7 +39,7 @@ func TestRefusedPushSparesItsNeighbours(t *testing.T) {
 		}
 		for i, f := range futures {
 			_, err := f.Wait(ctx)
-			if refused := i%2 == 1; client.IsUnmatched(err) != refused || !refused && err != nil {
+			if refused := i%2 == 1; client.IsUnmatched(err) != refused || (!refused && err != nil) {
 				t.Errorf("push %d: %v", i, err)
 			}
 		}

@@ -83,7 +83,7 @@ func (d *driver) call(want int, args []string) (body string) {
 		status, _ = strconv.Atoi(string(out[:3]))
 		body = string(out[4:])
 		uncertain = uncertain || status >= http.StatusInternalServerError
-		return status == want || status < http.StatusInternalServerError && status != http.StatusConflict
+		return status == want || (status < http.StatusInternalServerError && status != http.StatusConflict)
 	})
 	if deletedBefore := uncertain && status == http.StatusNotFound; status != want && !deletedBefore {
 		d.t.Errorf("%s: got %d %s, want %d", args[0], status, body, want)

@@ -115,7 +115,7 @@ func (r *reading) receive(c *conn, frame []byte) {
 		r.first = r.next
 	default:
 		was := r.next
-		if r.subscriber.receive(c, frame); h.Type == wire.TypeDeliverSlice || h.Type == wire.TypeProgress && r.next > was {
+		if r.subscriber.receive(c, frame); h.Type == wire.TypeDeliverSlice || (h.Type == wire.TypeProgress && r.next > was) {
 			r.first = r.next // the log is contiguous only after its relocated records
 		}
 	}

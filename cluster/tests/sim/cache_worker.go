@@ -206,7 +206,7 @@ func (l cacheLane) work(s *host.Shard, it group.Handed) (group.Token, []byte) {
 	if err != nil {
 		r.Key = nil
 	}
-	if err != nil || !w.calm && w.chance(8) { // compaction may then relocate a message that awaits a retry
+	if err != nil || (!w.calm && w.chance(8)) { // compaction may then relocate a message that awaits a retry
 		return group.Token{Op: group.Nack, HandOut: it.HandOut, Offset: it.Offset, After: w.between(time.Millisecond, time.Second).Microseconds()}, r.Key
 	}
 	if it.Sequence != 0 {

@@ -139,7 +139,7 @@ func replayKeys(s *host.Shard, from, to uint64) (map[string]newestRecord, error)
 			if !ok {
 				break
 			}
-			if was, ok := replayed[string(m.Key)]; m.Key == nil || ok && was.Offset > metas.Offset() {
+			if was, ok := replayed[string(m.Key)]; m.Key == nil || (ok && was.Offset > metas.Offset()) {
 				continue
 			}
 			x := newestRecord{exists: !m.Null}

@@ -57,7 +57,7 @@ func (c Campaign) Run(ctx context.Context) Summary {
 	take := func() (seed uint64, ok bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		if ctx.Err() != nil || c.Seeds > 0 && next-c.From >= c.Seeds || c.For > 0 && time.Since(began) >= c.For {
+		if ctx.Err() != nil || (c.Seeds > 0 && next-c.From >= c.Seeds) || (c.For > 0 && time.Since(began) >= c.For) {
 			return 0, false
 		}
 		next++

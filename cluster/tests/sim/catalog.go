@@ -149,7 +149,7 @@ func (c *catalog) delay(n *node) time.Duration {
 // followFeed fetches the catalog if it has changed. It may be out of date when it arrives.
 func (p *process) followFeed() {
 	c, n := p.w.catalog, p.node
-	if c.snap.Version == n.saved.Version || p.cluster != nil && !c.reachable(n) {
+	if c.snap.Version == n.saved.Version || (p.cluster != nil && !c.reachable(n)) {
 		return
 	}
 	snap := c.snap

@@ -61,7 +61,7 @@ func (d *disk) fail(r *faultfs.Rule) {
 		}
 	}
 	r.Path = func(name string) bool {
-		return isShardFile(name) || name == journalFile || d.w.plan.replicated() && isPromiseFile(name)
+		return isShardFile(name) || name == journalFile || (d.w.plan.replicated() && isPromiseFile(name))
 	}
 	if r.Err == nil {
 		r.Err = syscall.EIO

@@ -100,7 +100,7 @@ func (c *catalog) restore() {
 		w.logf("the catalog is restored to generation %d, %+v", a.Generation, a.Expand().Replication.Members)
 	}
 	for _, n := range w.nodes { // the catalog may forget that it has noticed
-		n.rolledBack = n.rolledBack || n.damaged && (w.plan.has(earlierRun) || w.plan.has(earlierMoment))
+		n.rolledBack = n.rolledBack || (n.damaged && (w.plan.has(earlierRun) || w.plan.has(earlierMoment)))
 	}
 	w.replication["restored catalogs"]++
 	clear(c.heartbeats)
@@ -159,7 +159,7 @@ func (w *world) cutLastingly(until time.Duration) (cut bool) {
 	}
 	for i, a := range w.nodes {
 		for _, b := range w.nodes[:i] {
-			if (a == n || b == n) && (all || w.chance(2)) || others && w.chance(5) {
+			if ((a == n || b == n) && (all || w.chance(2))) || (others && w.chance(5)) {
 				way := w.rng.IntN(3)
 				w.logf("the link between %s and %s is cut, way %d", a.name, b.name, way)
 				if cut = true; way != 0 {

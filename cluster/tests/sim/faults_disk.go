@@ -121,7 +121,7 @@ func (n *node) loseSegments(kind, dir string) error {
 	chosen := segments[i : i+1]
 	if kind == removeSegments && w.chance(6) {
 		chosen = segments
-	} else if i == last || i == last-1 && !n.disk.complete(segments[last]) {
+	} else if i == last || (i == last-1 && !n.disk.complete(segments[last])) {
 		n.rolledBack = true
 	}
 	w.logf("%s: %v of %d", kind, chosen, len(segments))
@@ -180,7 +180,7 @@ func (w *world) rollBack(kind string, n *node) {
 		n.disk.mem, n.disk.faulty, n.saved, n.previous = snapshot, faultfs.Wrap(snapshot), saved, saved
 		// The control plane can notice a rollback only if it has registered a later run.
 		known := w.catalog.incarnation(n)
-		n.rolledBack = n.rolledBack || known.Disk == id && known.Starts <= starts
+		n.rolledBack = n.rolledBack || (known.Disk == id && known.Starts <= starts)
 		n.undone, n.restoredTo = known, starts
 		n.falseStarts = oneOf(w.rng, 0, 1, 1, 2)
 		for _, h := range holders {

@@ -327,7 +327,7 @@ func (r *sourceReader) apply(h wire.Header, body []byte) error {
 		return r.ended(body)
 	case wire.TypeError:
 		var f wire.Error
-		if err := f.Parse(body); err != nil || f.Class == code.ClassFatal && f.Code != code.Quarantined {
+		if err := f.Parse(body); err != nil || (f.Class == code.ClassFatal && f.Code != code.Quarantined) {
 			return fmt.Errorf("refused with %s", describe(h, body))
 		}
 		r.hangUp()

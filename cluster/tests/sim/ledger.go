@@ -86,7 +86,7 @@ func (l *ledger) opened(s *host.Shard) {
 	if v.NextOffset < l.floor {
 		l.w.violate("S2 %s: %d records were there to stay, and %d came back", l.plan.Name, l.floor, v.NextOffset)
 	}
-	if l.lossy || v.NextOffset < l.tip && l.plan.Storage == control.StorageMemory {
+	if l.lossy || (v.NextOffset < l.tip && l.plan.Storage == control.StorageMemory) {
 		l.w.logf("%s lost what lay from %d on", l.plan.Name, v.NextOffset)
 		l.w.history.Cut(l.plan.shard, v.NextOffset, v.Generation)
 		l.start = min(l.start, v.NextOffset)

@@ -149,7 +149,7 @@ func (l *loop) observe() {
 		l.ledger.decided = max(l.ledger.decided, v.Start.Sequence)
 	}
 	l.ledger.afterTurn(l.shard)
-	if l.ledger.checked != l.shard && l.shard.View().Keys != nil || l.p.w.chance(100) {
+	if (l.ledger.checked != l.shard && l.shard.View().Keys != nil) || l.p.w.chance(100) {
 		l.ledger.checked = l.shard
 		l.ledger.checkKeys(l.shard)
 	}

@@ -54,7 +54,7 @@ func (x *namedSequence) learn(seq uint64, f *wire.Published, err *code.Error) {
 // check restarts a publisher that has failed or exited. It first asks the shard for the last stored
 // sequence.
 func (x *namedSequence) check() {
-	if x.querying || !x.restart && x.p.line.Broken() == nil {
+	if x.querying || (!x.restart && x.p.line.Broken() == nil) {
 		return
 	}
 	x.querying, x.restart = true, false

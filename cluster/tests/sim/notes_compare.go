@@ -104,7 +104,7 @@ func (c comparison) structs(a, b reflect.Value) string {
 	}
 	for i := range a.NumField() {
 		name := a.Type().Field(i).Name
-		if mayDiffer(a.Type().String(), name) || name == "position" && samePosition(a, b) {
+		if mayDiffer(a.Type().String(), name) || (name == "position" && samePosition(a, b)) {
 			continue
 		}
 		if d := c.values(a.Field(i), b.Field(i)); d != "" {

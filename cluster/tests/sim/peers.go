@@ -89,7 +89,7 @@ func (l *link) Send(m *replica.Message) bool {
 	if !l.p.dead {
 		w.catalog.overhear(l, m)
 	}
-	if l.closed || l.p.dead || w.plan.congested && !w.calm && w.chance(100) {
+	if l.closed || l.p.dead || (w.plan.congested && !w.calm && w.chance(100)) {
 		return false
 	}
 	sent, lane := *m, &l.messages

@@ -177,7 +177,7 @@ func (p *process) exitIfRolledBack() {
 
 func (p *process) loopOf(s *host.Shard) *loop {
 	for _, l := range p.loops {
-		if l.shard == s || l.replica != nil && l.replica.Ref == s.Ref {
+		if l.shard == s || (l.replica != nil && l.replica.Ref == s.Ref) {
 			return l
 		}
 	}

@@ -350,7 +350,7 @@ func (p *publisher) finish(f *wire.Published) {
 		}
 		// An unknown outcome stays unknown, even if a restarted named publisher later fails the
 		// batch without sending it.
-		o.unknown = o.unknown || d.Err != nil && d.Err.Class == code.ClassUnknown
+		o.unknown = o.unknown || (d.Err != nil && d.Err.Class == code.ClassUnknown)
 		for i, id := range o.ids {
 			p.w.history.End(id, p.result(o, f, d.Err, i))
 		}
@@ -404,7 +404,7 @@ func (p *publisher) acked(o *outgoing, f *wire.Published) {
 
 // retryDedup schedules a retry of a failed record that has a dedup id, and reports whether it did.
 func (p *publisher) retryDedup(o *outgoing, err *code.Error) bool {
-	o.unknown = o.unknown || err != nil && err.Class == code.ClassUnknown
+	o.unknown = o.unknown || (err != nil && err.Class == code.ClassUnknown)
 	if err == nil || o.tries >= 6 {
 		return false
 	}

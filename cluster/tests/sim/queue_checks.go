@@ -72,7 +72,7 @@ func (d *queueDriver) look(v *group.View) *queueListing {
 		for _, s := range standings {
 			// Until the router has reached a message, the broker's Browse drops it if it is gone or another group's.
 			unrouted := s.State == group.StateReady && !s.Parked && selects != nil
-			if !unrouted || l.held[s.Offset] && selects(s.Offset, d.keyOf(s.Offset)) {
+			if !unrouted || (l.held[s.Offset] && selects(s.Offset, d.keyOf(s.Offset))) {
 				x.messages[int(s.Offset)] = s.MessageState
 			}
 		}
@@ -192,8 +192,8 @@ func (d *queueDriver) checkCounts(g *modelGroup, i *group.Info, now int64) {
 		}
 	}
 	wrong := i.InFlight != claimed || i.Dead != dead
-	wrong = wrong || !i.Unrouted && i.Ready+i.Delayed != waiting
-	wrong = wrong || i.Exact && (i.Delayed < surelyDelayed || i.Delayed > perhapsDelayed)
+	wrong = wrong || (!i.Unrouted && i.Ready+i.Delayed != waiting)
+	wrong = wrong || (i.Exact && (i.Delayed < surelyDelayed || i.Delayed > perhapsDelayed))
 	if wrong {
 		d.violate("Q8 %s has %d claimed, %d dead and %d waiting messages, of which %d to %d are delayed, but reports %+v",
 			g.name, claimed, dead, waiting, surelyDelayed, perhapsDelayed, *i)
@@ -281,7 +281,7 @@ var modelCallStates = map[batch.CallState]callState{
 func (d *queueDriver) checkCalls() {
 	for o := range d.model.messages {
 		c := d.model.messages[o].call
-		if c == nil || !d.w.calm && !d.w.chance(4) {
+		if c == nil || (!d.w.calm && !d.w.chance(4)) {
 			continue
 		}
 		d.begin("get the outcome of %d", o)

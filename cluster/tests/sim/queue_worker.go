@@ -157,7 +157,7 @@ func (d *queueDriver) checkDelivery(g *modelGroup, it group.Handed) {
 	// Other errors are injected, or mean that compaction has relocated the message since.
 	r, err := d.proc.readMessage(d.shard, it)
 	m := &d.model.messages[it.Offset]
-	if errors.Is(err, errNotInBatch) || err == nil && (bodyOf(r.Value) != m.body || string(r.Key) != m.key) {
+	if errors.Is(err, errNotInBatch) || (err == nil && (bodyOf(r.Value) != m.body || string(r.Key) != m.key)) {
 		d.violate("S2 %s delivers another message in place of %d: %v", g.name, it.Offset, err)
 	}
 }

@@ -25,7 +25,7 @@ type groupPlan struct {
 
 // selects reports whether the group gets the messages with a key, which is empty for none.
 func (g *groupPlan) selects(key string) bool {
-	return g.settings.Filter == nil || key != "" && g.settings.Filter.Matches([]byte(key))
+	return g.settings.Filter == nil || (key != "" && g.settings.Filter.Matches([]byte(key)))
 }
 
 // drawQueue draws a log that is read through groups.
@@ -218,7 +218,7 @@ func (l *ledger) checkGroup(g *groupPlan, x *groupState) {
 	i, t := &x.info, &x.info.Totals
 	ended := t.Acked + t.Expired + t.Cancelled + t.Lost + t.Discarded
 	got, want := ended+uint64(len(x.open))+uint64(len(x.dead)), i.End-t.Base
-	if got > want || got < want && g.settings.Filter == nil { // with a filter, the history finds what is missing
+	if got > want || (got < want && g.settings.Filter == nil) { // with a filter, the history finds what is missing
 		l.w.violate("Q8 %s of %s: %d of %d messages are accounted for: %d outstanding, %d dead, %+v", g.name, l.plan.Name, got, want,
 			len(x.open), len(x.dead), *t)
 	}

@@ -57,10 +57,10 @@ func (l *ledger) checkDecided(n *node, start, decided uint64) {
 // startMoved records a move of a stream's start that no trim, size limit or full disk explains.
 func (l *ledger) startMoved(s *host.Shard, from, to uint64) {
 	p, r := l.plan, &l.retention
-	if p.Keep != control.KeepAll || !p.durable() || p.OnFull == control.OnFullDropOldest && l.w.plan.writesFail() {
+	if p.Keep != control.KeepAll || !p.durable() || (p.OnFull == control.OnFullDropOldest && l.w.plan.writesFail()) {
 		return
 	}
-	if log, ok := s.LogState(); !ok || r.maxBytes > 0 && log.Bytes+remoteBytes(s, log.StartSequence) >= r.maxBytes {
+	if log, ok := s.LogState(); !ok || (r.maxBytes > 0 && log.Bytes+remoteBytes(s, log.StartSequence) >= r.maxBytes) {
 		return
 	}
 	if from = slices.Max(append([]uint64{from}, l.trims...)); from < to {

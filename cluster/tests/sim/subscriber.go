@@ -63,7 +63,7 @@ func (s *subscriber) start() {
 func (s *subscriber) done() bool {
 	for _, l := range s.w.ledgers {
 		if l.plan == s.plan {
-			return (s.begun || s.seeking && s.live) && s.next >= l.tip
+			return (s.begun || (s.seeking && s.live)) && s.next >= l.tip
 		}
 	}
 	return true

@@ -46,7 +46,7 @@ func (p *plan) drawTiering(rng *rand.Rand) {
 		p.tiering.on = true
 		l.tiered, l.OnFull, l.conditional = true, control.OnFullRefuse, 0
 		l.SegmentBytes = min(l.SegmentBytes, 8<<10)
-		l.trims = l.trims || l.pushers == 0 && rng.IntN(2) == 0 // only a trim starts a log within a row
+		l.trims = l.trims || (l.pushers == 0 && rng.IntN(2) == 0) // only a trim starts a log within a row
 		l.localMaxBytes = oneOf[int64](rng, 0, 1, 1, 8<<10)
 		l.localMaxAge = oneOf(rng, 100*time.Millisecond, 500*time.Millisecond, time.Hour)
 	}
@@ -152,7 +152,7 @@ func (l *ledger) passed() uint64 { return max(l.decided, l.archive.started) }
 // checkManifest checks that a leader's manifest has no hole, and that each row has its object.
 func (l *ledger) checkManifest(s *host.Shard) {
 	w, a, m := l.w, &l.archive, s.View().Manifest
-	if m == nil || m == a.checked && a.changes == w.store.changes {
+	if m == nil || (m == a.checked && a.changes == w.store.changes) {
 		return
 	}
 	a.checked, a.changes = m, w.store.changes
@@ -318,7 +318,7 @@ func (w *world) auditForced() {
 		for ; len(data) > 0; next++ {
 			b := batch.Batch(slices.Clone(data[:batch.Batch(data).Size()]))
 			data = data[len(b):]
-			if was := l.committed[next]; b.Sequence() != next || was.generation == b.Generation() && was.digest != digest(b) {
+			if was := l.committed[next]; b.Sequence() != next || (was.generation == b.Generation() && was.digest != digest(b)) {
 				w.fail("S3 %s: batch %d has changed after a forced promotion", l.plan.Name, next)
 			}
 		}

@@ -229,7 +229,7 @@ func testPublisherMovesKeysInOrderAndStoresEachRecordOnce(t *testing.T) {
 		t.Fatalf("%d records are stored, want %d", len(all), n)
 	}
 	for i, r := range all {
-		if string(r.Value) != fmt.Sprint(i) || i > 0 && r.AppendTime.Before(all[i-1].AppendTime) {
+		if string(r.Value) != fmt.Sprint(i) || (i > 0 && r.AppendTime.Before(all[i-1].AppendTime)) {
 			t.Fatalf("record %d is %q, appended to shard %d at %v", i, r.Value, r.Shard, r.AppendTime)
 		}
 	}

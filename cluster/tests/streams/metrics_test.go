@@ -25,7 +25,7 @@ func counted(t *testing.T, n *margaytest.Node, sample string, want float64, exac
 	await.True(t, sample+" to count", func() bool {
 		got = metric(t, n, sample)
 		v, err := strconv.ParseFloat(got, 64)
-		return err == nil && (v == want || v > want && !exact)
+		return err == nil && (v == want || (v > want && !exact))
 	})
 }
 

@@ -49,7 +49,7 @@ func (s step) run(t *testing.T, binary, contextFile, address string) string {
 		t.Fatal(err)
 	}
 	got := strings.Join(strings.Fields(string(out)), " ")
-	if code := cmd.ProcessState.ExitCode(); code != s.code || s.want != "" && got != s.want {
+	if code := cmd.ProcessState.ExitCode(); code != s.code || (s.want != "" && got != s.want) {
 		t.Fatalf("margay %s: exit %d, output %q; want %d, %q\n%s", s.command, code, got, s.code, s.want, &stderr)
 	}
 	return stderr.String()

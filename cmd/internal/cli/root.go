@@ -174,7 +174,7 @@ var remoteCommands = []string{"margay standby list", "margay standby forget"}
 
 // checkPlatform refuses a server command on a system that supports only clients.
 func checkPlatform(cmd *cobra.Command, system string, bits int) error {
-	if system != "windows" && bits == 64 || slices.Contains(remoteCommands, cmd.CommandPath()) {
+	if (system != "windows" && bits == 64) || slices.Contains(remoteCommands, cmd.CommandPath()) {
 		return nil
 	}
 	for c := cmd; c != nil; c = c.Parent() {

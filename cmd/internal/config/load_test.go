@@ -282,7 +282,7 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 // Every field has a description, a valid default and valid bounds.
 func TestTags(t *testing.T) {
 	for _, f := range fields(tree(reflect.ValueOf(&Config{}).Elem(), "")) {
-		if f.tag.Get("doc") == "" || f.tag.Get("default") == "" && f.tag.Get("unset") == "" {
+		if f.tag.Get("doc") == "" || (f.tag.Get("default") == "" && f.tag.Get("unset") == "") {
 			t.Errorf("%s has no doc, or no default", f.path)
 		}
 		if err := f.checkBounds(); err != nil {

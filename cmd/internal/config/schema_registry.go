@@ -37,6 +37,6 @@ func (c *Config) schemaRegistry() *node.SchemaRegistry {
 		Listen:    string(r.Listen),
 		Advertise: string(r.Advertise),
 		Dev:       c.Kafka.Dev,
-		Plaintext: r.Plaintext || c.Kafka.Dev && c.Kafka.Plaintext,
+		Plaintext: r.Plaintext || (c.Kafka.Dev && c.Kafka.Plaintext),
 	}
 }

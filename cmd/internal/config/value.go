@@ -123,7 +123,7 @@ func kind(v reflect.Value) string {
 func (f *field) checkBounds() error {
 	text := fmt.Sprint(f.value)
 	if f.tag.Get("one") != "" {
-		if slices.Contains(f.words(), text) || text == "" && f.tag.Get("unset") != "" {
+		if slices.Contains(f.words(), text) || (text == "" && f.tag.Get("unset") != "") {
 			return nil
 		}
 		return fmt.Errorf("%.40q: want %s", text, orList(f.words()))

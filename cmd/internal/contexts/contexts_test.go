@@ -107,7 +107,7 @@ func TestLocations(t *testing.T) {
 	for _, test := range tests {
 		getenv := func(name string) string { return test.env[name] }
 		s, err := contexts.Locate(getenv)
-		if err == nil && s.Path("a") != test.config || (err == nil) != (test.config != "") {
+		if (err == nil && s.Path("a") != test.config) || (err == nil) != (test.config != "") {
 			t.Errorf("%v: %q, %v; want %q", test.env, s.Path("a"), err, test.config)
 		}
 		if dir, err := contexts.DataDir(getenv); dir != test.data || (err == nil) != (test.data != "") {

@@ -87,7 +87,7 @@ func TestPublish(t *testing.T) {
 			if got := fmt.Sprint(s.acked); got != test.acked || meaning != test.meaning || int(acked) != len(s.acked) {
 				t.Errorf("%q: acked %s (%d), %q; want %s, %q", test.in, got, acked, meaning, test.acked, test.meaning)
 			}
-			if (err == nil) != (test.err == "") || err != nil && !strings.HasPrefix(err.Error(), test.err) {
+			if (err == nil) != (test.err == "") || (err != nil && !strings.HasPrefix(err.Error(), test.err)) {
 				t.Errorf("%q: error %v, want %s", test.in, err, test.err)
 			}
 		})

@@ -71,7 +71,7 @@ func readNoticeFiles(root fs.FS, dir string) ([]notice, error) {
 	}
 	var notices []notice
 	for _, e := range entries {
-		if e.IsDir() || !licenseName.MatchString(e.Name()) && !noticeName.MatchString(e.Name()) {
+		if e.IsDir() || (!licenseName.MatchString(e.Name()) && !noticeName.MatchString(e.Name())) {
 			continue
 		}
 		name := path.Join(dir, e.Name())

@@ -44,7 +44,7 @@ func (p *Printer) escape(s string) string {
 		}
 		r, size := utf8.DecodeRuneInString(s)
 		invalid := r == utf8.RuneError && size == 1
-		if r == '\t' || unicode.IsPrint(r) && !invalid {
+		if r == '\t' || (unicode.IsPrint(r) && !invalid) {
 			b.WriteString(s[:size])
 		} else {
 			quoted := strconv.Quote(s[:size])

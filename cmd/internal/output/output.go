@@ -213,7 +213,7 @@ const (
 // error is not a terminal, or if JSON or raw results go to a terminal too. Call the returned
 // function when the work ends; it waits for the last redraw.
 func (p *Printer) Progress(state func() string) (stop func()) {
-	if !p.streams.ErrTerminal || p.streams.OutTerminal && p.format != Text {
+	if !p.streams.ErrTerminal || (p.streams.OutTerminal && p.format != Text) {
 		return func() {}
 	}
 	quit := make(chan struct{})

@@ -115,7 +115,7 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 		r, up := live[id]
 		nodes = append(nodes, placement.Node{
 			ID: id, Rack: n.Rack, Leads: tx.Leads[id], Copies: tx.Copies[id], LogLeads: logLeads[id], LogCopies: logCopies[id],
-			Down: !up && !c.expected(n) || suspects[id], Unfit: r.unfit() || needsStore && !live.hasStore(id),
+			Down: (!up && !c.expected(n)) || suspects[id], Unfit: r.unfit() || (needsStore && !live.hasStore(id)),
 			LeadsFirst: leaderRack != "" && n.Rack == leaderRack,
 			Overfull:   l.Storage != control.StorageMemory && c.disks.isOverfull(id),
 		})

@@ -36,7 +36,7 @@ func (s *clusterState) checkVoteCanMove(node string) error {
 // checkVoteHasMoved refuses to remove a running member that votes, or could be about to. It exits as
 // soon as it is removed, and might take the catalog's majority with it.
 func (s *clusterState) checkVoteHasMoved(node string) error {
-	if s.Member(node).ID == "" || s.brokers[node].Down || s.Nodes[node].Draining && !s.votes(node) {
+	if s.Member(node).ID == "" || s.brokers[node].Down || (s.Nodes[node].Draining && !s.votes(node)) {
 		return nil
 	}
 	return code.New(code.Conflict, "cannot remove %s: it may be running and hold a vote on the catalog; run `margay node drain %[1]s --wait` first", node)

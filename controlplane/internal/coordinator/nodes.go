@@ -39,7 +39,7 @@ func accepting(st *store.State) (n int) {
 // dependsOn reports whether a shard has a copy on node, is about to, or is still giving it up.
 func dependsOn(a store.Shard, node string) bool {
 	r := placement.Set(a.Assignment)
-	return r.Holds(node) || r.Move != nil && (slices.Contains(r.Move.To, node) || r.Changing && slices.Contains(r.Retired, node))
+	return r.Holds(node) || (r.Move != nil && (slices.Contains(r.Move.To, node) || (r.Changing && slices.Contains(r.Retired, node))))
 }
 
 // shardsWhere names the shards that satisfy f, or returns "".

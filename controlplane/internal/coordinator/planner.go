@@ -85,13 +85,13 @@ func (c *Coordinator) planWith(away []string, mayMeasure bool) (p plan, nowAway 
 	})
 	for _, b := range cluster.Brokers {
 		switch wasAway := slices.Contains(away, b.ID); {
-		case b.Down || b.Unfit || wasAway && !b.Up:
+		case b.Down || b.Unfit || (wasAway && !b.Up):
 			nowAway = append(nowAway, b.ID)
 		case wasAway:
 			p.returned = true
 		}
 		switch hadLost := slices.Contains(away, b.ID+"/store"); {
-		case b.LostStore || hadLost && (b.LacksStore || !b.Up):
+		case b.LostStore || (hadLost && (b.LacksStore || !b.Up)):
 			nowAway = append(nowAway, b.ID+"/store")
 		case hadLost:
 			p.returned = true

@@ -234,7 +234,7 @@ func TestMemoryLogSurvivesRestarts(t *testing.T) {
 			if lost := r.shard().Lost; !slices.Equal(lost, nodes) {
 				t.Errorf("lost %v after restarting %v", lost, nodes)
 			}
-			if r.settle(1, 1, 1); r.Forced.Load() != uint64(forced) || forced == 1 && r.shard().Leader != "b3" {
+			if r.settle(1, 1, 1); r.Forced.Load() != uint64(forced) || (forced == 1 && r.shard().Leader != "b3") {
 				t.Errorf("after restarting %v: %d promotions, %+v", nodes, r.Forced.Load(), r.shard())
 			}
 		}

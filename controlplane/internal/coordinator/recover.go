@@ -149,7 +149,7 @@ func (m *merger) logs(snap *brokerapi.Snapshot) {
 			tx.MarkDeleted(l, everyone...)
 			m.exists[l.ID] = false
 			continue
-		case !ok || l.Version > stored.Version && l.Shards >= stored.Shards: // a merge never removes shards
+		case !ok || (l.Version > stored.Version && l.Shards >= stored.Shards): // a merge never removes shards
 			tx.PutLog(store.Log{Log: l})
 			m.exists[l.ID] = true
 		}

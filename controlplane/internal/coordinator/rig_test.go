@@ -257,7 +257,7 @@ func (r *rig) settle(copies ...int) {
 	for _, n := range r.Nodes(r.ctx) {
 		got = append(got, n.Copies)
 	}
-	if moves := r.Moves(r.ctx); len(moves) > 0 || len(copies) > 0 && !slices.Equal(got, copies) {
+	if moves := r.Moves(r.ctx); len(moves) > 0 || (len(copies) > 0 && !slices.Equal(got, copies)) {
 		r.t.Fatalf("copies = %v, want %v; moves: %+v", got, copies, moves)
 	}
 }

@@ -47,7 +47,7 @@ func Join(ctx context.Context, via Network, t Token, describe func(localIP strin
 		// A minority could be reused addresses. After a rotation, a removed member would never respond.
 		outdated := 2*foreign > len(t.addresses)
 		waited := time.Since(began) > joinWait
-		if outdated || waited && foreign > 0 {
+		if outdated || (waited && foreign > 0) {
 			failures = append(failures, errOutdated)
 		}
 		if outdated || waited {

@@ -29,7 +29,7 @@ func (s *Service) Set(
 				return control.Log{}, err
 			}
 			l, created, err := s.Create(ctx, preset, tenant, namespace, spec)
-			if created || err != nil && !errors.Is(err, code.AlreadyExists) {
+			if created || (err != nil && !errors.Is(err, code.AlreadyExists)) {
 				return l, err
 			}
 		case err != nil:

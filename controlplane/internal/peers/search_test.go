@@ -94,7 +94,7 @@ func TestNodeThatHasMetAMemberIsNoLongerEmpty(t *testing.T) {
 		_, err := s.Run(ctx, listener)
 		ended <- err
 	}()
-	await.True(t, "two more rounds", func() bool { return len(ended) > 0 || state.Load() == stateEmpty && asked.Load() >= 2 })
+	await.True(t, "two more rounds", func() bool { return len(ended) > 0 || (state.Load() == stateEmpty && asked.Load() >= 2) })
 	if _, g, err := greet(ctx, secret, listener.Addr().String(), question{}); err != nil || g.State != stateJoining {
 		t.Errorf("the node says %+v: %v", g, err)
 	}
@@ -135,7 +135,7 @@ func TestSecretFileVariants(t *testing.T) {
 		if err := os.WriteFile(f, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := SecretFile(f).read(); (err == nil) != usable || usable && string(got) != secret {
+		if got, err := SecretFile(f).read(); (err == nil) != usable || (usable && string(got) != secret) {
 			t.Errorf("%.40q is read as %q: %v", text, got, err)
 		}
 	}

@@ -91,7 +91,7 @@ func (b *balancer) collect() (movable []*shard, changing bool) {
 		switch {
 		case !s.hasMajority() || s.Damaged:
 		case s.move != nil:
-			changing = changing || s.move.Reason == control.MoveRebalance && !slices.Equal(s.move.From, s.move.To)
+			changing = changing || (s.move.Reason == control.MoveRebalance && !slices.Equal(s.move.From, s.move.To))
 		case s.leader == nil:
 			changing = true
 		case !s.planned && !s.Exempt:
@@ -195,7 +195,7 @@ func (b *balancer) emptiest(load func(*peer) int, allowed func(*peer) bool) (bes
 	var least int
 	for _, n := range b.peers {
 		l := load(n)
-		if (best == nil || l < least || l == least && n.copies < best.copies) && allowed(n) {
+		if (best == nil || l < least || (l == least && n.copies < best.copies)) && allowed(n) {
 			best, least = n, l
 		}
 	}
@@ -326,7 +326,7 @@ func (b *balancer) levelLeads(load func(*peer) int) {
 		for _, s := range from.led {
 			for _, m := range s.target {
 				n := b.peerOf[m]
-				if s.planned || n == nil || n.gave || load(n)+2 > load(from) || to != nil && compare(n, to) >= 0 {
+				if s.planned || n == nil || n.gave || load(n)+2 > load(from) || (to != nil && compare(n, to) >= 0) {
 					continue
 				}
 				if s.inLeaderRack(from.broker) && !s.inLeaderRack(m) {

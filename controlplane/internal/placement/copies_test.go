@@ -71,7 +71,7 @@ func TestMixedLogsEndEvenAndStay(t *testing.T) {
 		}
 		m.join(1 + m.rand.IntN(4))
 		m.settle(t)
-		if copies, _ := m.spread(); m.logSpread() > 1 || m.racks <= 1 && copies > 1 {
+		if copies, _ := m.spread(); m.logSpread() > 1 || (m.racks <= 1 && copies > 1) {
 			t.Errorf("seed %d: a log's copies differ by %d, and all copies by %d", seed, m.logSpread(), copies)
 		}
 		if moves := m.settle(t); moves > 0 {

@@ -50,7 +50,7 @@ func newDiskModel(seed uint64) *diskModel {
 	switch m.rand.IntN(4) {
 	case 0:
 		for i, b := range m.Brokers {
-			if i == 0 || m.racks == 3 && b.Rack == "r0" {
+			if i == 0 || (m.racks == 3 && b.Rack == "r0") {
 				m.Brokers[i].Up, m.Brokers[i].Down = false, true
 			}
 		}

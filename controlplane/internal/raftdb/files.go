@@ -45,7 +45,7 @@ func damaged(dir string, cause error) error {
 // openFiles opens and verifies the files. It refuses to create them, because a member that has
 // forgotten its log must not vote.
 func openFiles(dir string, log *slog.Logger) (f *files, err error) {
-	if info, err := os.Stat(filepath.Join(dir, logName)); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+	if info, err := os.Stat(filepath.Join(dir, logName)); errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
 		return nil, damaged(dir, errors.New(logName+" is missing or empty"))
 	}
 	// bbolt panics or faults on a damaged page.

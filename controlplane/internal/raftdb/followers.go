@@ -79,7 +79,7 @@ func (f *followers) confirmedSince(since numbered, leader string, voters []strin
 	count := 0
 	for _, id := range voters {
 		latest := f.accepted[raft.ServerID(id)]
-		if id == leader || latest.term == since.term && latest.number > since.number {
+		if id == leader || (latest.term == since.term && latest.number > since.number) {
 			count++
 		}
 	}

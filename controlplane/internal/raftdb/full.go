@@ -59,7 +59,7 @@ func (db *DB) checkSpace() error {
 		}
 		voters++
 		m := db.book.resolve(s.Address)
-		if m.ID == db.o.Self.ID && db.disk.full() || db.fullDisks.has(m.ID) {
+		if (m.ID == db.o.Self.ID && db.disk.full()) || db.fullDisks.has(m.ID) {
 			full = append(full, m.Address)
 		}
 	}

@@ -141,7 +141,7 @@ func (m *machine) fault() error {
 func (m *machine) load(since store.Head) (rows []store.Row, full bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.broken != nil || since == m.head && since.Version > 0 {
+	if m.broken != nil || (since == m.head && since.Version > 0) {
 		return nil, false, m.broken
 	}
 	full = !m.has(since)

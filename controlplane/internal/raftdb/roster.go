@@ -98,7 +98,7 @@ func (r *roster) seats(members []Member, servers []raft.Server, leader string, n
 		silent := now.Sub(r.fit[s.ID])
 		s.leader = s.ID == leader
 		// A server that is no longer a member is gone or about to be, whatever it last reported.
-		s.fit = s.leader || s.wanted && silent < reportLife
+		s.fit = s.leader || (s.wanted && silent < reportLife)
 		s.absent = !s.fit && min(silent, now.Sub(r.since)) > replaceAfter
 	}
 	return seats

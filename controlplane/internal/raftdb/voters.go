@@ -83,7 +83,7 @@ func chooseVoters(seats []seat) []seat {
 	awaited, goneVoter := false, false
 	for _, s := range seats {
 		switch stays := s.wanted && !s.Draining; {
-		case stays && (s.voter || s.fit && !s.Starting):
+		case stays && (s.voter || (s.fit && !s.Starting)):
 			eligible = append(eligible, s)
 		case stays:
 			awaited = true

@@ -46,7 +46,7 @@ func (c claims) user(p *control.ProviderSpec, expires time.Time) (User, error) {
 	}
 	u := User{Name: names[0], Expires: expires}
 	if slices.ContainsFunc(p.Blocked, func(name string) bool {
-		return name == u.Name || strings.Contains(name, "@") && strings.EqualFold(name, u.Name)
+		return name == u.Name || (strings.Contains(name, "@") && strings.EqualFold(name, u.Name))
 	}) {
 		return u, nil
 	}
@@ -56,7 +56,7 @@ func (c claims) user(p *control.ProviderSpec, expires time.Time) (User, error) {
 		}
 	}
 	if len(u.Roles) == 0 && slices.ContainsFunc(p.Mappings, func(m control.RoleMapping) bool {
-		return c.values("_claim_names."+m.Claim) != nil || m.Claim == "groups" && c.values("hasgroups") != nil
+		return c.values("_claim_names."+m.Claim) != nil || (m.Claim == "groups" && c.values("hasgroups") != nil)
 	}) {
 		return u, ErrGroupsOmitted
 	}
@@ -71,7 +71,7 @@ func (c claims) has(name, value string) bool {
 	// Only scopes are separated by spaces (RFC 6749, section 3.3): the group "former admins" is not "admins".
 	// The value is never split, or a mapping of "read write" would admit a token with one of them.
 	var scopes string
-	if name != "scope" && name != "scp" || json.Unmarshal(c[name], &scopes) != nil {
+	if (name != "scope" && name != "scp") || json.Unmarshal(c[name], &scopes) != nil {
 		return false
 	}
 	return slices.Contains(strings.Split(scopes, " "), value)

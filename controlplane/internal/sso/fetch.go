@@ -102,7 +102,7 @@ func (f *fetcher) refresh(r *http.Request) (d *document, done <-chan struct{}, o
 		d = &document{}
 		f.documents[r.URL.String()] = d
 	}
-	if !known || !errors.Is(d.err, errSlow) && f.wall().Sub(d.ended).Abs() >= coolDown {
+	if !known || (!errors.Is(d.err, errSlow) && f.wall().Sub(d.ended).Abs() >= coolDown) {
 		d.done, d.overdue, d.err = make(chan struct{}), time.Now().Add(refreshWait), errSlow
 		// The fetch outlives its request, so that a slow issuer's response serves the next login.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), fetchTimeout)

@@ -55,7 +55,7 @@ func Check(p *control.ProviderSpec) error {
 
 func secure(u *url.URL) bool {
 	host := u.Hostname()
-	return u.Scheme == "https" && host != "" || u.Scheme == "http" && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	return (u.Scheme == "https" && host != "") || (u.Scheme == "http" && (host == "localhost" || net.ParseIP(host).IsLoopback()))
 }
 
 // Verifiers caches the keys of issuers. The zero value is ready, and safe for concurrent use.

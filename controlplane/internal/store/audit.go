@@ -174,7 +174,7 @@ func (tx *Tx) TrimAudit(now time.Time) {
 	r, last := tx.AuditRetention(), tx.audit.lastID()
 	for class, entries := range tx.audit {
 		for i, e := range entries[:min(len(entries), maxAuditTrim)] {
-			if e.ID == last || len(entries)-i <= r.MaxEntries && now.Sub(e.Time) <= time.Duration(r.MaxAge) {
+			if e.ID == last || (len(entries)-i <= r.MaxEntries && now.Sub(e.Time) <= time.Duration(r.MaxAge)) {
 				break
 			}
 			tx.writes[rowID{kindAudit, NumberKey(e.ID)}] = nil

@@ -24,7 +24,7 @@ func (s *Store) AddAPIKey(ctx context.Context, k catalog.APIKey, replace bool) e
 // AddKey is [Store.AddAPIKey] within a transaction. Adding a revoked key makes it valid again.
 func (tx *Tx) AddKey(k catalog.APIKey, replace bool) error {
 	old, named := tx.apiKeys[tx.keyIDs[k.Tenant][k.Name]]
-	if _, used := tx.apiKeys[k.ID]; used || named && !replace {
+	if _, used := tx.apiKeys[k.ID]; used || (named && !replace) {
 		return catalog.ErrExists
 	}
 	if named {

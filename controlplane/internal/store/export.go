@@ -118,7 +118,7 @@ func WithoutTrust(e *control.CatalogExport) *control.CatalogExport {
 func MentionsKey(e *control.CatalogExport, id string) bool {
 	revocation := "/" + (&catalog.APIKey{ID: id}).Subject()
 	return slices.ContainsFunc(e.Rows, func(r control.CatalogRow) bool {
-		return r.Kind == KindAPIKey && r.Key == id || r.Kind == kindRevocation && r.Key == revocation
+		return (r.Kind == KindAPIKey && r.Key == id) || (r.Kind == kindRevocation && r.Key == revocation)
 	})
 }
 

@@ -161,7 +161,7 @@ func (tx *Tx) AddNodeKey(k catalog.APIKey, node string) error {
 
 // InRoll reports whether [RollOf] reads the row with a kind and a key.
 func InRoll(kind, key string) bool {
-	return kind == kindMember || kind == kindRevocation && strings.HasPrefix(key, "/"+memberPrefix)
+	return kind == kindMember || (kind == kindRevocation && strings.HasPrefix(key, "/"+memberPrefix))
 }
 
 // RollOf returns the members in a catalog's rows. A backend needs them before a [Store] can open. It

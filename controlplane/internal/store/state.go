@@ -96,7 +96,7 @@ func (st *State) Knows(h Head) bool {
 	if found {
 		return st.commits[i].Tag == h.Tag
 	}
-	return h.Version == 0 || i == 0 && len(st.commits) == maxCommits
+	return h.Version == 0 || (i == 0 && len(st.commits) == maxCommits)
 }
 
 // Named returns the log with a name, or catalog.ErrNotFound.

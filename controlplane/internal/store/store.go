@@ -283,7 +283,7 @@ func (s *Store) synchronize(call func() error) error {
 
 func (s *Store) load(ctx context.Context) error {
 	rows, full, err := s.backend.Load(ctx, s.state.Head)
-	if err != nil || len(rows) == 0 && (!full || s.state.Head == Head{}) {
+	if err != nil || (len(rows) == 0 && (!full || s.state.Head == Head{})) {
 		return err
 	}
 	return s.apply(rows, full)

@@ -91,7 +91,7 @@ func (s *Service) admitTiered(ctx context.Context, m *control.Manifest, only str
 	for _, t := range m.Tenants {
 		for _, n := range t.Namespaces {
 			for _, l := range n.Streams {
-				if l.Tiered == nil || !*l.Tiered || only != "" && t.Name != only {
+				if l.Tiered == nil || !*l.Tiered || (only != "" && t.Name != only) {
 					continue
 				}
 				if err := s.Logs.AdmitTiered(ctx, catalog.Name{Tenant: t.Name, Namespace: n.Name, Name: l.Name}); err != nil {

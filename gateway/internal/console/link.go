@@ -35,7 +35,7 @@ func (c *console) createLink(_ http.ResponseWriter, r *http.Request) (any, error
 // ParseAddress parses the URL of a console. It refuses one that would expose a credential.
 func ParseAddress(address string) (*url.URL, error) {
 	u, err := url.Parse(strings.TrimSpace(address))
-	if err != nil || u.Hostname() == "" || u.User != nil || len(u.Path) > 1 || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Hostname() == "" || u.User != nil || len(u.Path) > 1 || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, code.New(code.BadRequest, "want http://HOST:PORT or https://HOST:PORT")
 	}
 	if host := u.Hostname(); u.Scheme == "http" && host != "localhost" && !net.ParseIP(host).IsLoopback() {

@@ -151,7 +151,7 @@ func (p *proxy) fail(w http.ResponseWriter, r *http.Request, err error) {
 	problem := code.New(code.Unavailable, "the gateway cannot reach the control plane")
 	op, isNetwork := errors.AsType[*net.OpError](err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	unsent := untrusted || isNetwork && op.Op == "dial"
+	unsent := untrusted || (isNetwork && op.Op == "dial")
 	if !unsent && r.Method != http.MethodGet && r.Method != http.MethodHead && r.URL.Path != "/v1/token" {
 		problem = code.New(code.OutcomeUnknown, "the control plane did not respond; it may have applied the change")
 	}

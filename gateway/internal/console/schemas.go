@@ -88,7 +88,7 @@ func (s *schemaRoutes) authorized(handle schemaHandler) endpoint {
 		if !some {
 			return nil, code.New(code.PermissionDenied, "your key has no grant in %s/%s", tenant, namespace)
 		}
-		if s.Client == nil || !s.Client.Builtin() && s.Tenant != "*" && s.Tenant != tenant {
+		if s.Client == nil || (!s.Client.Builtin() && s.Tenant != "*" && s.Tenant != tenant) {
 			return map[string]bool{"no_registry": true}, nil
 		}
 		// The built-in registry knows which subjects such a key may see.

@@ -34,7 +34,7 @@ func (c *call) refuseBody() error {
 		return nil
 	}
 	body, err := io.ReadAll(io.LimitReader(c.r.Body, 8))
-	if body = bytes.TrimSpace(body); err != nil || len(body) > 0 && string(body) != "{}" {
+	if body = bytes.TrimSpace(body); err != nil || (len(body) > 0 && string(body) != "{}") {
 		return badRequest("this operation takes no body: use query parameters")
 	}
 	return nil

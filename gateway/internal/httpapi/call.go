@@ -198,7 +198,7 @@ func isPlainQuery(query string) bool {
 // or widen a trim to all shards, a loss to all objects or a cancellation to all groups.
 func needsValue(op *huma.Operation, p *huma.Param) bool {
 	return p.Required || op.OperationID == trimOperation || op.OperationID == lossOperation || op.OperationID == purgeOperation ||
-		p.Name == "at" && op.RequestBody != nil ||
+		(p.Name == "at" && op.RequestBody != nil) ||
 		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable", "holder", "sequence", "shards", "doubt", "group", "dedup_key"}, p.Name) ||
 		p.Name == "keep_reply" || p.Name == "reply_from" || p.Name == "reply_within"
 }

@@ -28,7 +28,7 @@ func (c *call) credential() (string, error) {
 		}
 		credential = inURL
 	}
-	if len(credential) > token.MaxSize || !isAPIKey(credential) && strings.Count(credential, ".") != 2 {
+	if len(credential) > token.MaxSize || (!isAPIKey(credential) && strings.Count(credential, ".") != 2) {
 		return "", code.New(code.Unauthenticated,
 			"the credential is missing or malformed: send a token or an API key as Authorization: Bearer CREDENTIAL")
 	}

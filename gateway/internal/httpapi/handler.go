@@ -136,7 +136,7 @@ func (g *Gateway) serve(w http.ResponseWriter, r *http.Request, path string, met
 func (c *call) sameOrigin() bool {
 	origin := c.r.Header.Get("Origin")
 	return origin == "" || strings.EqualFold(origin, "https://"+c.r.Host) ||
-		c.r.TLS == nil && strings.EqualFold(origin, "http://"+c.r.Host)
+		(c.r.TLS == nil && strings.EqualFold(origin, "http://"+c.r.Host))
 }
 
 func (g *Gateway) listedOrigin(r *http.Request) bool {

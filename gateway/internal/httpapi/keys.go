@@ -116,7 +116,7 @@ func watchKeys(ctx context.Context, c *call, in *keysInput, selector client.Sele
 		return v, sizeOf(ch.Entry.Key, ch.Entry.Value, ch.Entry.Headers)
 	}}
 	start := client.FromNow()
-	if from := cmp.Or(in.LastEventID, in.From); from == snapshotPosition || from == "" && in.Snapshot {
+	if from := cmp.Or(in.LastEventID, in.From); from == snapshotPosition || (from == "" && in.Snapshot) {
 		// The caller may hold part of an earlier snapshot, with keys that have since been deleted.
 		start, f.preface = client.WithSnapshot(), []any{change{Change: client.Reset.String()}}
 	} else if from != "" {

@@ -137,7 +137,7 @@ func (m *memoryGuard) run(ctx context.Context) {
 			return
 		}
 		// Only a collection updates the live size, and an idle process triggers none.
-		if shed > 0 || m.full() && time.Since(collected) >= time.Second {
+		if shed > 0 || (m.full() && time.Since(collected) >= time.Second) {
 			runtime.GC()
 			collected = time.Now()
 		}

@@ -196,7 +196,7 @@ func (s *session) release(outcome error) {
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()
 	if errors.Is(outcome, code.Unauthenticated) ||
-		errors.Is(outcome, code.PermissionDenied) && time.Since(s.created) > grantsLife {
+		(errors.Is(outcome, code.PermissionDenied) && time.Since(s.created) > grantsLife) {
 		s.retire()
 	}
 	switch s.users--; {

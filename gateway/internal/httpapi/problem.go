@@ -55,7 +55,7 @@ func statusOf(c code.Code) int {
 
 // lastingLimit reports whether a shard's table is full for longer than a caller should wait in silence.
 func lastingLimit(e *code.Error) bool {
-	return e.Details.Set.Has(code.DetailLimit) && (e.Code == code.ProducersFull || e.Code == code.TooMany && e.RetryAfter > time.Second)
+	return e.Details.Set.Has(code.DetailLimit) && (e.Code == code.ProducersFull || (e.Code == code.TooMany && e.RetryAfter > time.Second))
 }
 
 // problem records err as the request's outcome and describes it for the caller.

@@ -262,7 +262,7 @@ func servedRanges(ctx context.Context, c *call) ([]client.Offsets, error) {
 	limited, cancel := context.WithTimeout(ctx, c.g.cfg.shardWait)
 	defer cancel()
 	all, err := c.session.client.Offsets(limited, c.log)
-	if e := code.From(err); e == nil || ctx.Err() != nil || e.Class == code.ClassFatal && e.Code != code.Quarantined {
+	if e := code.From(err); e == nil || ctx.Err() != nil || (e.Class == code.ClassFatal && e.Code != code.Quarantined) {
 		return all, err
 	}
 	credential, err := c.credential()

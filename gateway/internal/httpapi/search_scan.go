@@ -136,7 +136,7 @@ func (sc *scan) full() bool {
 func (sc *scan) done() bool {
 	s := sc.search
 	return sc.full() || sc.records >= s.records || sc.bytes >= s.bytes ||
-		sc.records >= s.Limit && time.Now().After(s.deadline)
+		(sc.records >= s.Limit && time.Now().After(s.deadline))
 }
 
 // examine counts a record, and returns it as a match if the search selects it.

@@ -195,7 +195,7 @@ func settlementError(results []error) error {
 		if e.Class == code.ClassUnknown {
 			message = code.OutcomeUnknown.Error()
 		}
-		if cause == nil || e.Class == code.ClassUnknown && cause.Class != code.ClassUnknown {
+		if cause == nil || (e.Class == code.ClassUnknown && cause.Class != code.ClassUnknown) {
 			cause = e
 		}
 		details = append(details, control.Problem{Path: fmt.Sprintf("items[%d]", i), Message: message})

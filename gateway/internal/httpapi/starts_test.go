@@ -60,7 +60,7 @@ func testCrashCostsOnlyTheStartedMessages(t *testing.T) {
 		t.Fatalf("received %d messages", len(again))
 	}
 	for _, m := range again {
-		if failed := m.Attempt == 2; m.OnDemand != failed || failed && !m.Prefetched {
+		if failed := m.Attempt == 2; m.OnDemand != failed || (failed && !m.Prefetched) {
 			t.Errorf("after the crash: %+v", m)
 		}
 	}

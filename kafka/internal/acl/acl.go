@@ -52,7 +52,7 @@ func Of(holder string, g token.Grant, tenant, namespace string) (entries []Entry
 		allow(topic, kmsg.ACLOperationRead)
 		allow(groups, kmsg.ACLOperationRead, kmsg.ACLOperationDescribe)
 	}
-	if has(token.Consume) && len(g.Keys) == 0 || has(token.Manage) { // consume covers only share groups
+	if (has(token.Consume) && len(g.Keys) == 0) || has(token.Manage) { // consume covers only share groups
 		allow(groups, kmsg.ACLOperationDelete, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs)
 	}
 	if has(token.Publish) || has(token.Write) {
@@ -105,7 +105,7 @@ func (r resource) matchesName(f *kmsg.DescribeACLsRequest) bool {
 	case f.Version == 0: // its response cannot express a prefix
 		return named && r.pattern == literal
 	case f.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch: // selects every entry that affects the name
-		return named || r.name == wildcard || r.pattern == prefixed && strings.HasPrefix(*f.ResourceName, r.name)
+		return named || r.name == wildcard || (r.pattern == prefixed && strings.HasPrefix(*f.ResourceName, r.name))
 	}
 	return named && (f.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || f.ResourcePatternType == r.pattern)
 }

@@ -58,7 +58,7 @@ func (h *Handler) findACLs(ctx context.Context, filter *kmsg.DescribeACLsRequest
 	}
 	add(self, claims.Grants)
 	// Only operators administer the default tenant.
-	if claims.Operator() || u.Tenant != control.DefaultTenant && claims.Administers(u.Tenant) {
+	if claims.Operator() || (u.Tenant != control.DefaultTenant && claims.Administers(u.Tenant)) {
 		if err := h.eachKey(ctx, add); err != nil {
 			return nil, adminError(err)
 		}

@@ -205,7 +205,7 @@ func (h *Handler) awaitTopics(ctx context.Context, names []string, exist bool) {
 		h.Catalog.AwaitRoutes(ctx, func() bool {
 			l, found := h.Catalog.Routes().Load().ByName(h.user.FullName(name))
 			return found == exist && (!found || !slices.ContainsFunc(l.Shards, func(s router.Shard) bool {
-				return s.Leader == "" || s.Leader == h.Catalog.Node() && s.Handle == nil
+				return s.Leader == "" || (s.Leader == h.Catalog.Node() && s.Handle == nil)
 			}))
 		})
 	}

@@ -94,7 +94,7 @@ func (a changer) deleteByID(ctx context.Context, t catalog.Topic) *errcode.Error
 	logs := a.plane.Logs(t.Preset)
 	for {
 		d, err := logs.Get(ctx, t.Tenant, t.Namespace, t.Name)
-		if errors.Is(err, code.NotFound) || err == nil && d.ID != t.ID.String() {
+		if errors.Is(err, code.NotFound) || (err == nil && d.ID != t.ID.String()) {
 			return errcode.New(errcode.UnknownTopicID, "there is no such topic")
 		}
 		if err != nil {

@@ -65,7 +65,7 @@ func (h *Heartbeat) Validate() *errcode.Error {
 		return errcode.New(errcode.InvalidRequest, "a member id, instance id or rack must be 1 to %d bytes of UTF-8", group.MaxName)
 	case h.Epoch < AwayEpoch:
 		return errcode.New(errcode.InvalidRequest, "member epoch %d is not valid", h.Epoch)
-	case h.Epoch == JoinEpoch && (h.RebalanceTimeout < 0 || h.Names == nil && h.Regex == nil):
+	case h.Epoch == JoinEpoch && (h.RebalanceTimeout < 0 || (h.Names == nil && h.Regex == nil)):
 		return errcode.New(errcode.InvalidRequest, "a member that joins must send its rebalance timeout and its subscription")
 	case h.Epoch == JoinEpoch && len(h.Owned) > 0:
 		// A join frees the member's partitions, so it must have stopped consuming them.

@@ -19,7 +19,7 @@ func (g *Group) reconcile(now time.Time, m *member, owned []TopicPartitions) *er
 	next := m.Member
 	kept, unwanted := split(m.Assigned, m.target)
 	revokes := m.mayOwn(unwanted, owned)
-	releases := len(m.Revoking) > 0 || len(unwanted) > 0 && !revokes
+	releases := len(m.Revoking) > 0 || (len(unwanted) > 0 && !revokes)
 	var gained []Partition
 	if revokes {
 		// It gains nothing yet. Clients apply one assignment at a time, and confirm it as a whole.
@@ -50,7 +50,7 @@ func (g *Group) reconcile(now time.Time, m *member, owned []TopicPartitions) *er
 // free returns the partitions of a member's target that no member holds, and that are not withheld.
 func (g *Group) free(m *member) []Partition {
 	return slices.DeleteFunc(slices.Clone(m.target), func(p Partition) bool {
-		return g.held[p] || g.Withheld != nil && g.Withheld(m.ID, g.topics[p.Topic].Log, p.Index)
+		return g.held[p] || (g.Withheld != nil && g.Withheld(m.ID, g.topics[p.Topic].Log, p.Index))
 	})
 }
 

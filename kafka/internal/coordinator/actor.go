@@ -186,7 +186,7 @@ func (a *actor) commit(ctx context.Context) error {
 	c.Slots = a.transactions.slots.Unsaved()
 	wasStored := a.stored.Fence != groupstore.Fence{}
 	changed := c.Summary != a.stored.Summary || c.Membership != nil || len(c.Offsets) > 0 || len(c.Slots) > 0
-	if a.exists != wasStored || a.exists && changed {
+	if a.exists != wasStored || (a.exists && changed) {
 		return a.write(ctx, c)
 	}
 	if len(a.responses) == 0 {

@@ -112,7 +112,7 @@ func (s *Shard) commit(ctx context.Context, n groupstore.Name, who group.Identit
 		}
 		// A commit that only replaces offsets succeeds even over the limit, so that consumers advance.
 		left := a.account()
-		if growth > max(left.bytes, 0) || !a.exists && left.groups <= 0 {
+		if growth > max(left.bytes, 0) || (!a.exists && left.groups <= 0) {
 			return errcode.InvalidCommitOffsetSize
 		}
 		a.exists, a.idle = true, 0

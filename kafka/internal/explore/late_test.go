@@ -60,7 +60,7 @@ func (w *world) noteArrival(m message) {
 		receiver = atGroup
 	}
 	seen, p := &w.late.seen[receiver], &w.producer
-	if m.identity != p.identity || seen.identity == m.identity && m.connection < seen.connection {
+	if m.identity != p.identity || (seen.identity == m.identity && m.connection < seen.connection) {
 		return
 	}
 	*seen = sighting{m.identity, m.connection}

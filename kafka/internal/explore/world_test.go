@@ -145,7 +145,7 @@ const (
 )
 
 func (w *world) Actions(to []action) []action {
-	if w.excused() || len(w.queue) == 0 || w.faults == 0 && len(w.delayed) == 0 { // Finish does the rest
+	if w.excused() || len(w.queue) == 0 || (w.faults == 0 && len(w.delayed) == 0) { // Finish does the rest
 		return to
 	}
 	for range w.weight {

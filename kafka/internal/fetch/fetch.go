@@ -61,7 +61,7 @@ func (p *fetchPart) size() int { return p.records.plainSize() }
 func (fr *Fetcher) Fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Response {
 	out := kmsg.NewPtrFetchResponse()
 	topics, inSession, refusal := fr.session.begin(r, time.Now())
-	if refusal != errcode.None || r.SessionID != 0 && len(topics) == 0 {
+	if refusal != errcode.None || (r.SessionID != 0 && len(topics) == 0) {
 		// A request that only ends a session does not wait, because the client's Close waits for it.
 		out.ErrorCode = refusal
 		return out

@@ -220,7 +220,7 @@ func (o *servingOrder) advance(parts []*fetchPart) {
 	for _, p := range parts {
 		// A partition that got only the remainder of a response keeps its position, or it would get only
 		// remainders. The first always moves, because it could fill every response.
-		if p.size() == 0 || p.crowdedOut && !first {
+		if p.size() == 0 || (p.crowdedOut && !first) {
 			continue
 		}
 		first = false

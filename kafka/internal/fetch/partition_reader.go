@@ -115,7 +115,7 @@ func (r *partitionReader) continues(offset uint64, limit int, codecs codec.Choic
 	}
 	// Prepared records are sent whole, so they may exceed a limit that has been lowered, or have a codec
 	// that is no longer wanted.
-	return r.prepared == nil || limit >= r.lastLimit && codecs == r.codecs
+	return r.prepared == nil || (limit >= r.lastLimit && codecs == r.codecs)
 }
 
 // moveTo sets the reader's position.

@@ -361,7 +361,7 @@ func TestRandomHistoriesKeepOneGeneration(t *testing.T) {
 		waiting := map[*client]bool{}
 		advance := func(c *client) {
 			switch {
-			case waiting[c] && (c.joined == nil || c.joined.Code == errcode.None && c.synced == nil):
+			case waiting[c] && (c.joined == nil || (c.joined.Code == errcode.None && c.synced == nil)):
 			case c.joined != nil && c.joined.Code == errcode.None && c.synced == nil:
 				waiting[c] = true
 				r.sync(c)

@@ -122,7 +122,7 @@ func (g *Group) checkJoin(r *JoinRequest) (m *member, code int16) {
 		growth -= m.size()
 	}
 	counted := m != nil || offered
-	if !counted && len(g.members)+len(g.offered) >= g.Limits.Members || g.exceedsBytes(growth) {
+	if (!counted && len(g.members)+len(g.offered) >= g.Limits.Members) || g.exceedsBytes(growth) {
 		return nil, errcode.GroupMaxSizeReached
 	}
 	return m, errcode.None
@@ -308,7 +308,7 @@ func (g *Group) Sync(now time.Time, r SyncRequest, respond func(SyncResult)) {
 	switch {
 	case code != errcode.None:
 		respond(SyncResult{Code: code})
-	case r.ProtocolType != "" && r.ProtocolType != g.protocolType || r.Protocol != "" && r.Protocol != g.protocol:
+	case (r.ProtocolType != "" && r.ProtocolType != g.protocolType) || (r.Protocol != "" && r.Protocol != g.protocol):
 		respond(SyncResult{Code: errcode.InconsistentGroupProtocol})
 	case g.state == Preparing:
 		respond(SyncResult{Code: errcode.RebalanceInProgress})

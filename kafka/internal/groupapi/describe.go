@@ -107,7 +107,7 @@ func (h *Handler) ListGroups(ctx context.Context, r *kmsg.ListGroupsRequest) kms
 			break
 		}
 		for _, g := range all {
-			if g.Summary.Share && !seesShares || !g.Summary.Share && !seesConsumers {
+			if (g.Summary.Share && !seesShares) || (!g.Summary.Share && !seesConsumers) {
 				continue
 			}
 			listed := kmsg.ListGroupsResponseGroup{

@@ -41,7 +41,7 @@ func (h *Handler) Metadata(ctx context.Context, r *kmsg.MetadataRequest) kmsg.Re
 	}
 	view := h.newTopicView()
 	view.operations = r.IncludeTopicAuthorizedOperations
-	if r.Topics == nil || r.Version == 0 && len(r.Topics) == 0 {
+	if r.Topics == nil || (r.Version == 0 && len(r.Topics) == 0) {
 		for _, t := range h.User.Topics() {
 			out.Topics = append(out.Topics, view.describe(t))
 		}

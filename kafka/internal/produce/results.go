@@ -95,7 +95,7 @@ func (pr *Producer) reportRefusal(topicName string, p *publish) {
 		"remote", pr.user.Remote, "client", pr.user.ClientID,
 		"topic", fmt.Sprintf("%.249s", topicName), "partition", int32(p.shard), "cause", p.refusal,
 	}
-	if atLimit || p.failure != nil && p.failure.Code == code.StorageFull {
+	if atLimit || (p.failure != nil && p.failure.Code == code.StorageFull) {
 		args = append(args, "remedy", p.failure.Code.Remedy()) // the listener's own messages include theirs
 	}
 	pr.Report("a Kafka producer's batch has failed", args...)
@@ -221,7 +221,7 @@ func quotaPause(err *code.Error) time.Duration {
 // mayPass reports whether a later attempt can succeed after err, without a change to the batch.
 func mayPass(err *code.Error) bool {
 	relayEnded := err.Code == code.Closed || err.Code == code.Unauthenticated
-	return relayEnded || err.Class != code.ClassFatal && err.Code != code.OutOfOrder
+	return relayEnded || (err.Class != code.ClassFatal && err.Code != code.OutOfOrder)
 }
 
 // relayLane returns the lane of the relay, which it opens if needed. If that fails, it returns the

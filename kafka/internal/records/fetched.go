@@ -61,7 +61,7 @@ func (b *OpenBatch) Append(dst []byte, src Source, from uint64) (out []byte, nex
 		}
 		millis, appended := restore(r)
 		// A batch has one timestamp type, and with LogAppendTime one timestamp.
-		otherTime := appended != h.appended || appended && millis != h.firstTime
+		otherTime := appended != h.appended || (appended && millis != h.firstTime)
 		if h.count > 0 && (otherTime || offset-h.base > math.MaxInt32) {
 			h.seal(out)
 			h.count = 0

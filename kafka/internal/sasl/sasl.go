@@ -33,7 +33,7 @@ func ParsePlain(message string) (scope Scope, apiKey string, err error) {
 	actAs, rest, _ := strings.Cut(message, "\x00")
 	name, apiKey, _ := strings.Cut(rest, "\x00")
 	tenant, namespace, ok := splitPair(name)
-	if !ok || actAs != "" && actAs != name {
+	if !ok || (actAs != "" && actAs != name) {
 		return scope, "", errors.New("the user name must be TENANT/NAMESPACE, such as default/default")
 	}
 	if !strings.HasPrefix(apiKey, control.APIKeyPrefix) {

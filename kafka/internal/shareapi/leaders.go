@@ -145,7 +145,7 @@ func firstNumbers[T int | int32](n int) []T {
 // command runs a command in one shard.
 func (q queueGroup) command(ctx context.Context, shard int, f wire.GroupCommand) (wire.GroupDone, *errcode.Error) {
 	done, err := q.send(ctx, shard, f)
-	if err == nil || f.Op == wire.GroupDelete && errors.Is(err, code.NotFound) {
+	if err == nil || (f.Op == wire.GroupDelete && errors.Is(err, code.NotFound)) {
 		return done, nil
 	}
 	return done, q.refusal(shard, err)
@@ -158,7 +158,7 @@ func (q queueGroup) send(ctx context.Context, shard int, f wire.GroupCommand) (w
 	var done wire.GroupDone
 	err := q.leaders.call(ctx, q.topic, shard, &f, &done, func(err error) bool {
 		// The leader of a new topic may not know it yet.
-		return isRefused(err) || f.Op == wire.GroupCreate && errors.Is(err, code.NotFound)
+		return isRefused(err) || (f.Op == wire.GroupCreate && errors.Is(err, code.NotFound))
 	})
 	return done, err
 }

@@ -40,7 +40,7 @@ func (h *Handler) acquire(ctx context.Context, x *exchange, got *deliveries) (bl
 		a := &got.arrivals[i]
 		name := a.partition()
 		// A member that has gone, or that gets an error for the partition, would not see the records.
-		if p := x.byName[name]; ctx.Err() != nil || p != nil && p.fetchErr != nil || !a.lane.serves(a.Shard) || left.spent() {
+		if p := x.byName[name]; ctx.Err() != nil || (p != nil && p.fetchErr != nil) || !a.lane.serves(a.Shard) || left.spent() {
 			continue
 		}
 		decoded, err := decode(a)
@@ -100,7 +100,7 @@ func (left *allowance) take(a *arrival, all []batch.Record) (n, size int) {
 		first := left.taken == 0
 		left.blocked = first && limit == sharesession.Isolated && left.ahead
 		// The first record of a response has no limit of size, or a large one would never be delivered.
-		left.closed = left.blocked || !first && (one > left.bytes || left.taken >= limit)
+		left.closed = left.blocked || (!first && (one > left.bytes || left.taken >= limit))
 		if left.closed {
 			break
 		}

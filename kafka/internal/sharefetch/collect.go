@@ -148,7 +148,7 @@ func (h *Handler) collect(ctx context.Context, x *exchange) *deliveries {
 	if total > 0 || x.Acknowledges || x.failed {
 		patience = min(patience, busyWait)
 	}
-	if isolates || !x.Acknowledges && slices.ContainsFunc(open, func(l *lane) bool { return l.ordered && held[l.id] > 0 }) {
+	if isolates || (!x.Acknowledges && slices.ContainsFunc(open, func(l *lane) bool { return l.ordered && held[l.id] > 0 })) {
 		patience = min(patience, h.acknowledgementWait())
 	}
 	h.await(ctx, x, got, time.Now().Add(patience))
@@ -195,7 +195,7 @@ func (h *Handler) await(ctx context.Context, x *exchange, got *deliveries, deadl
 		first, failed := got.records == 0, x.failed
 		h.noteEnds(x)
 		arrived := got.take()
-		if arrived && got.full() || x.failed != failed {
+		if (arrived && got.full()) || x.failed != failed {
 			return
 		}
 		if !arrived {

@@ -124,7 +124,7 @@ func blame(err error, shards []uint32, old *lane) (failed, rest []uint32) {
 	// The read-only mode applies to every shard, so trying the others would be in vain.
 	isNamed = isNamed && slices.Contains(shards, uint32(named)) && !errors.Is(err, code.ReadOnly)
 	for _, shard := range shards {
-		if isNamed && shard != uint32(named) || !isNamed && old != nil && old.serves(shard) {
+		if (isNamed && shard != uint32(named)) || (!isNamed && old != nil && old.serves(shard)) {
 			rest = append(rest, shard)
 		} else {
 			failed = append(failed, shard)
@@ -206,7 +206,7 @@ func (h *Handler) checkLanes(ctx context.Context, x *exchange) {
 			continue
 		}
 		for i, shard := range l.shards {
-			if i == len(l.shards)-1 || !l.checked.IsZero() && !l.delivered[shard] {
+			if i == len(l.shards)-1 || (!l.checked.IsZero() && !l.delivered[shard]) {
 				queries = append(queries, query{l, shard, h.queryGroup(ctx, l.partition(shard))})
 			}
 		}

@@ -69,7 +69,7 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat) (Result, *errcode.Error) {
 		// its acknowledgements, although its claims are still valid.
 		return Result{}, errcode.New(errcode.NotCoordinator, "the member's session has ended: send its subscription again")
 	}
-	subscribed := h.Epoch == JoinEpoch || m == nil || h.Topics != nil && !slices.Equal(h.Topics, m.Topics)
+	subscribed := h.Epoch == JoinEpoch || m == nil || (h.Topics != nil && !slices.Equal(h.Topics, m.Topics))
 	if subscribed {
 		if refusal := g.put(h.ShareMember); refusal != nil {
 			return Result{}, refusal

@@ -28,7 +28,7 @@ func beyond(r, limit group.Reach) group.Reach {
 		return slices.ContainsFunc(limit, func(outer string) bool {
 			prefix, isPrefix := strings.CutSuffix(outer, "*")
 			// A name with a hash may stand for a topic whose real name lacks the prefix.
-			return outer == inner || outer == "*" || isPrefix && strings.HasPrefix(inner, prefix) && !control.MayBeStoredName(inner)
+			return outer == inner || outer == "*" || (isPrefix && strings.HasPrefix(inner, prefix) && !control.MayBeStoredName(inner))
 		})
 	})
 }

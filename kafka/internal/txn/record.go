@@ -104,7 +104,7 @@ type Record struct {
 func (r *Record) State() State {
 	t := &r.Transaction
 	justFenced := t.Fenced && r.Epoch == t.Epoch+1
-	if t.State == "" || !t.Unfinished() && t.Identity != r.Identity && !justFenced {
+	if t.State == "" || (!t.Unfinished() && t.Identity != r.Identity && !justFenced) {
 		return Empty
 	}
 	return t.State

@@ -79,7 +79,7 @@ func (a *actor) serve(ctx context.Context) error {
 			return err
 		}
 		record := a.core.Record()
-		unused := record == nil || timedOut && !record.Transaction.Unfinished()
+		unused := record == nil || (timedOut && !record.Transaction.Unfinished())
 		if unused && a.mailbox.Retire() {
 			return actors.ErrUnused
 		}
@@ -177,7 +177,7 @@ func (a *actor) store(ctx context.Context, record *txn.Record) error {
 	var err error
 	a.fence, err = store.WriteTransactional(ctx, a.name, a.fence, record)
 	// A write in another generation may have been preceded by a rollback, or by another coordinator.
-	if errors.Is(err, code.Conflict) || err == nil && a.fence.Generation != a.leader {
+	if errors.Is(err, code.Conflict) || (err == nil && a.fence.Generation != a.leader) {
 		return actors.ErrFenced
 	}
 	return err

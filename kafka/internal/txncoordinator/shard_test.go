@@ -88,7 +88,7 @@ func (r *rig) publish(f *wire.Publish, done *wire.Published) error {
 			break
 		}
 		old, exists := r.keys[string(record.Key)]
-		if version := f.Conditions[0].Version; r.offset == done.BaseOffset && (exists && old.Version() != version || !exists && version != 0) {
+		if version := f.Conditions[0].Version; r.offset == done.BaseOffset && ((exists && old.Version() != version) || (!exists && version != 0)) {
 			return code.New(code.Conflict, "the key has changed")
 		}
 		r.keys[string(record.Key)] = wire.Entry{Kind: wire.EntryValue, Key: record.Key, Value: record.Value, Offset: r.offset, Generation: 1, AppendTime: record.Timestamp}

@@ -175,9 +175,9 @@ func (a *Agent) sampleStatus(ctx context.Context) error {
 			}
 		}
 		switch {
-		case a.cfg.Stored == nil || s.status != nil && s.status.Shards.Unknown == 0:
+		case a.cfg.Stored == nil || (s.status != nil && s.status.Shards.Unknown == 0):
 			s.orphans = nil
-		case time.Since(listed) > orphanInterval || before != nil && before.Shards.Unknown != s.status.Shards.Unknown:
+		case time.Since(listed) > orphanInterval || (before != nil && before.Shards.Unknown != s.status.Shards.Unknown):
 			stored, err := a.cfg.Stored()
 			if err != nil {
 				a.log.Warn("cannot list the shards on disk", "error", err)

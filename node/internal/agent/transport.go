@@ -179,7 +179,7 @@ func classify(err error) error {
 	}
 	var theirs *tls.CertificateVerificationError
 	var alert *net.OpError
-	if errors.As(err, &theirs) || errors.As(err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate") {
+	if errors.As(err, &theirs) || (errors.As(err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate")) {
 		return fmt.Errorf("%w: %w: the broker and the control plane need certificates from the same CA, for the hosts they are reached at", ErrRejected, err)
 	}
 	return err

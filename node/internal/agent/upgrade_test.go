@@ -61,7 +61,7 @@ func TestBrokerRefusesAClusterOfAnEarlierFormat(t *testing.T) {
 		})
 		server.Close()
 		refused := errors.Is(err, control.ErrEarlierFormat) && strings.Contains(err.Error(), c.refusal)
-		if c.refusal == "" && err != nil || c.refusal != "" && !refused {
+		if (c.refusal == "" && err != nil) || (c.refusal != "" && !refused) {
 			t.Errorf("%s: got %v, want %q", name, err, c.refusal)
 		}
 	}

@@ -242,7 +242,7 @@ func (d *dial) quicEnded(ctx context.Context, e event) {
 // withoutTLS returns QUIC's connection, or the error that says most.
 func (d *dial) withoutTLS() (Result, error) {
 	if d.spare == nil {
-		if d.tlsErr == nil || !errors.Is(d.quicErr, code.Unavailable) && errors.Is(d.tlsErr, code.Unavailable) {
+		if d.tlsErr == nil || (!errors.Is(d.quicErr, code.Unavailable) && errors.Is(d.tlsErr, code.Unavailable)) {
 			return Result{}, d.quicErr
 		}
 		return Result{}, d.tlsErr

@@ -86,7 +86,7 @@ func (j *Joined) locateRegistry(w http.ResponseWriter) {
 
 func fromThisHost(r *http.Request) bool {
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	return hostport.IsLoopback(hostport.Host(r.RemoteAddr)) || ok && hostport.Host(local.String()) == hostport.Host(r.RemoteAddr)
+	return hostport.IsLoopback(hostport.Host(r.RemoteAddr)) || (ok && hostport.Host(local.String()) == hostport.Host(r.RemoteAddr))
 }
 
 // isFrontendPage reports whether the frontend adds to a path outside the namespaces: the console, the

@@ -95,7 +95,7 @@ func checkCatalog(n *server.Node) error {
 		return nil
 	}
 	shards, err := n.Config.FS.List(datadir.Shards(n.Config.Dir))
-	if errors.Is(err, os.ErrNotExist) || len(shards) == 0 && err == nil {
+	if errors.Is(err, os.ErrNotExist) || (len(shards) == 0 && err == nil) {
 		return nil
 	}
 	if err != nil {

@@ -140,7 +140,7 @@ func TestExpiringObjectIsRefusedButReadable(t *testing.T) {
 			"verify": tier.Verify(t.Context(), s, tier.Object{Name: "x", Size: int64(len(content))}),
 			"expiry": s.Expiry(),
 		} {
-			if !errors.Is(err, want) || err != nil && !strings.Contains(err.Error(), "tidy") {
+			if !errors.Is(err, want) || (err != nil && !strings.Contains(err.Error(), "tidy")) {
 				t.Errorf("%s: got %v, want %v", call, err, want)
 			}
 		}

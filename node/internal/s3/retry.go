@@ -60,7 +60,7 @@ func retry(ctx context.Context, attempts int, try func(context.Context, *attempt
 
 func isTransient(status int) bool {
 	return status == http.StatusRequestTimeout || status == http.StatusTooManyRequests ||
-		status >= http.StatusInternalServerError && status != http.StatusNotImplemented
+		(status >= http.StatusInternalServerError && status != http.StatusNotImplemented)
 }
 
 // hasTransientCode reports whether a refusal's error code is transient although its status is not. It leaves

@@ -49,7 +49,7 @@ type expiration struct {
 
 func (e expiration) deletes() bool {
 	// A date that has passed keeps deleting new objects. Servers in Go may print an unset one.
-	return e.Days > 0 || e.Date != "" && !strings.HasPrefix(e.Date, "0001-")
+	return e.Days > 0 || (e.Date != "" && !strings.HasPrefix(e.Date, "0001-"))
 }
 
 func (r *rule) enabled() bool { return !strings.EqualFold(r.Status, "Disabled") }
@@ -104,7 +104,7 @@ func beginsLastingName(start string) bool {
 	folder := start[:min(len(start), len(anyLog))]
 	isLog := strings.Trim(strings.TrimSuffix(folder, "/"), "0123456789abcdef") == ""
 	complete := len(folder) == len(anyLog)
-	return strings.HasPrefix(tier.OwnerName, start) || isLog && complete == strings.HasSuffix(folder, "/")
+	return strings.HasPrefix(tier.OwnerName, start) || (isLog && complete == strings.HasSuffix(folder, "/"))
 }
 
 // rules are a bucket's lifecycle rules, for the store whose keys begin with root.
@@ -155,7 +155,7 @@ func (rs rules) refute(header string) bool {
 	decoded, _ := url.QueryUnescape(id) // Amazon encodes the id, and Ceph does not
 	known := false
 	for i := range rs.all {
-		if r := &rs.all[i]; r.ID == id || decoded != "" && r.ID == decoded {
+		if r := &rs.all[i]; r.ID == id || (decoded != "" && r.ID == decoded) {
 			if r.deletes() {
 				return false
 			}

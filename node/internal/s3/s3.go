@@ -293,7 +293,7 @@ const (
 )
 
 func (c *Config) lookup() minio.BucketLookupType {
-	if c.Addressing == VirtualHost || c.Addressing == "" && s3utils.IsVirtualHostSupported(*c.Endpoint, c.Bucket) {
+	if c.Addressing == VirtualHost || (c.Addressing == "" && s3utils.IsVirtualHostSupported(*c.Endpoint, c.Bucket)) {
 		return minio.BucketLookupDNS
 	}
 	return minio.BucketLookupPath

@@ -350,7 +350,7 @@ func (sp *Spool) Warnings() (warnings []control.StatusWarning) {
 	if sp.overflow != nil {
 		warn("is full, and %d commands have only a line in that broker's log: restore or upgrade the control plane", 1+sp.overflow.stored.Repeats)
 	}
-	if sp.writeErr != nil || !sp.writeStarted.IsZero() && time.Since(sp.writeStarted) >= maxFlushWait {
+	if sp.writeErr != nil || (!sp.writeStarted.IsZero() && time.Since(sp.writeStarted) >= maxFlushWait) {
 		warn("cannot be written, so a crash would lose the entries that wait: %v", cmp.Or(sp.writeErr, errSlowDisk))
 	}
 	return warnings

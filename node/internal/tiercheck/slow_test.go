@@ -37,7 +37,7 @@ func TestClaimFailsOnlyIfOneRequestTakesTooLong(t *testing.T) {
 			c := newChecker(farStore{tier.NewDir(vfs.OS(), t.TempDir()), delay}, false)
 			start := time.Now()
 			r := c.Examine(t.Context(), brokerapi.TierOrder{Claim: true})
-			if (r.Problem == "") != usable || !usable && time.Since(start) > timeout {
+			if (r.Problem == "") != usable || (!usable && time.Since(start) > timeout) {
 				t.Errorf("with requests of %v: %+v after %v", delay, r, time.Since(start))
 			}
 		}

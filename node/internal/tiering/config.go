@@ -91,7 +91,7 @@ func (t *Config) parse() (dir string, bucket *s3.Config, _ error) {
 	u, err := url.Parse(t.URL)
 	switch {
 	case t.URL == "":
-	case err != nil || !isPlain(u) || u.Scheme != "file" && u.Scheme != "s3":
+	case err != nil || !isPlain(u) || (u.Scheme != "file" && u.Scheme != "s3"):
 		return "", nil, errors.New("tier.url must be file:///PATH, s3://BUCKET or s3://BUCKET/PREFIX")
 	case u.Scheme == "s3":
 		bucket, err = t.parseS3(u)
@@ -123,7 +123,7 @@ func (t *Config) parseS3(u *url.URL) (*s3.Config, error) {
 	if s3utils.CheckValidBucketName(cfg.Bucket) != nil || strings.Contains(cfg.Bucket, ":") {
 		faults = append(faults, fmt.Errorf("tier.url: %.100q is not a bucket's name; the server belongs in tier.endpoint", cfg.Bucket))
 	}
-	if cfg.Prefix == "." || cfg.Prefix != "" && !fs.ValidPath(cfg.Prefix) {
+	if cfg.Prefix == "." || (cfg.Prefix != "" && !fs.ValidPath(cfg.Prefix)) {
 		faults = append(faults, fmt.Errorf("tier.url: the prefix %.100q has an empty or relative part", cfg.Prefix))
 	}
 	if t.Lifecycle != "" && t.Lifecycle != s3.CheckLifecycle && t.Lifecycle != s3.IgnoreLifecycle {

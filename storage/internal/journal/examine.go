@@ -41,7 +41,7 @@ func Examine(file []byte, id uint64) (*ReadableFrames, error) {
 	}
 	ring := file[min(len(file), RingOffset):]
 	ring = ring[:min(len(ring)/Sector*Sector, MaxCapacity)]
-	headerLost := err != nil || id != AnyID && h.ID != id
+	headerLost := err != nil || (id != AnyID && h.ID != id)
 	if headerLost {
 		h = guessHeader(ring, id)
 	}

@@ -103,7 +103,7 @@ func (h Header) frameAt(ring []byte, position uint64) Frame {
 	}
 	entries, ok := parseEntries(body)
 	// In a long frame, a torn write or wider damage can imitate one flipped bit.
-	if !ok || corrected && !batchesIntact(entries) {
+	if !ok || (corrected && !batchesIntact(entries)) {
 		return hole
 	}
 	return Frame{Position: position, Byte: hole.Byte, Entries: entries, Corrected: corrected}

@@ -75,7 +75,7 @@ func TestTwoFlippedBits(t *testing.T) {
 		if errors.Is(err, journal.ErrDamaged) {
 			continue
 		}
-		if err != nil || c.Corrected > 0 || c.End < 1536 && i < journal.RingOffset+1024 {
+		if err != nil || c.Corrected > 0 || (c.End < 1536 && i < journal.RingOffset+1024) {
 			t.Fatalf("byte %d: %+v, %v", i, c, err)
 		}
 		for _, r := range c.Tails[key].Runs {

@@ -147,5 +147,5 @@ func Sealed(s segment.Scan, next, nextOffset uint64) Verdict {
 }
 
 func isNewer(s segment.Scan) bool {
-	return errors.Is(s.HeaderErr, segment.ErrNewer) || s.Damage != nil && errors.Is(s.Damage.Err, segment.ErrNewer)
+	return errors.Is(s.HeaderErr, segment.ErrNewer) || (s.Damage != nil && errors.Is(s.Damage.Err, segment.ErrNewer))
 }

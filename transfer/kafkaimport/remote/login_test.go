@@ -134,7 +134,7 @@ func TestMSKLogsIn(t *testing.T) {
 	}{{secret: "right"}, {secret: "wrong", refused: true}, {secret: "wrong", option: "awsProfileName=reader"}} {
 		t.Setenv("AWS_SECRET_ACCESS_KEY", c.secret)
 		err := logIn(t, "AWS_MSK_IAM", "sasl.jaas.config=x.IAMLoginModule required "+c.option+";", judge)
-		if c.refused && !HasCode(err, kerr.SaslAuthenticationFailed.Code) || !c.refused && err != nil {
+		if (c.refused && !HasCode(err, kerr.SaslAuthenticationFailed.Code)) || (!c.refused && err != nil) {
 			t.Errorf("%+v: got %v", c, err)
 		}
 	}

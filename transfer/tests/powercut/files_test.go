@@ -39,7 +39,7 @@ func walk(fsys vfs.FS, root, dir string, yield func(string, []byte) bool) bool {
 		name = path.Join(dir, name)
 		data, err := vfs.ReadFile(fsys, path.Join(root, name), 1<<30)
 		isDir := err != nil
-		if !yield(name, data) || isDir && !walk(fsys, root, name, yield) {
+		if !yield(name, data) || (isDir && !walk(fsys, root, name, yield)) {
 			return false
 		}
 	}

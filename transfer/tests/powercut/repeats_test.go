@@ -88,7 +88,7 @@ func TestLostLogsRepeatNothingWhenCreatedAgain(t *testing.T) {
 			for _, log := range logs {
 				ack, err := p.client.Publisher(log).Publish(await.Within(t), client.Record{Key: []byte("k"), Value: []byte("v")})
 				must(t, err)
-				if last, written := next[log]; ack.Offset < last || !written && ack.Offset != 0 {
+				if last, written := next[log]; ack.Offset < last || (!written && ack.Offset != 0) {
 					t.Fatalf("%s has a record at offset %d, after its end at %d", log, ack.Offset, last)
 				}
 				next[log] = ack.Offset + 1

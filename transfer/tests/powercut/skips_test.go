@@ -112,7 +112,7 @@ func (g *gapped) starts() (offsets []uint64) {
 // from returns the offsets of the records from one on. If key is not empty, they must have it.
 func (g *gapped) from(start uint64, key string) []uint64 {
 	return slices.DeleteFunc(slices.Clone(g.records), func(offset uint64) bool {
-		return offset < start || key != "" && keyAt(offset) != key
+		return offset < start || (key != "" && keyAt(offset) != key)
 	})
 }
 
@@ -238,7 +238,7 @@ func (g *gapped) drain(group *client.Group, want []uint64, what string) {
 	ctx := await.Within(g.t)
 	g.want("the listing of "+what, g.peek(client.OfGroup(group.Name())), want)
 	info, err := group.Info(ctx)
-	if must(g.t, err); info.Exact && info.Ready != uint64(len(want)) || info.Ready > g.end {
+	if must(g.t, err); (info.Exact && info.Ready != uint64(len(want))) || info.Ready > g.end {
 		g.t.Fatalf("%s of %s has %d ready messages, want %d", what, g.name, info.Ready, len(want))
 	}
 	consumer, err := g.client.Queue(g.name).Consume(ctx, group.Name())

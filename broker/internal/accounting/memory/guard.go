@@ -112,7 +112,7 @@ func (g *Guard) percent(n int64) int64 { return g.limit * n / 100 }
 // fullOfClients reports whether live bytes reach crowdPercent with a crowd, or clientPercent without.
 func (g *Guard) fullOfClients(live, crowdPercent int64) bool {
 	crowd := g.held.Load() >= g.percent(clientShare)
-	return live >= g.percent(clientPercent) || crowd && live >= g.percent(crowdPercent)
+	return live >= g.percent(clientPercent) || (crowd && live >= g.percent(crowdPercent))
 }
 
 func (s *shortage) note(short bool) {

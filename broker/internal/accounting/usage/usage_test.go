@@ -45,7 +45,7 @@ func TestReportOmitsTheConsumersOfTheFullestShards(t *testing.T) {
 	}
 	truncate(shards, 10)
 	for _, s := range shards {
-		if want := s.Bytes == 9; s.Truncated != want || !want && int64(len(s.Consumers)) != s.Bytes || want && s.Consumers != nil {
+		if want := s.Bytes == 9; s.Truncated != want || (!want && int64(len(s.Consumers)) != s.Bytes) || (want && s.Consumers != nil) {
 			t.Errorf("the shard with %d consumers keeps %d, truncated %t", s.Bytes, len(s.Consumers), s.Truncated)
 		}
 	}

@@ -107,7 +107,7 @@ func watchClock(from, end time.Time, minute int, hours []int) (ticks []time.Time
 		due := hours == nil && now.Minute() == minute
 		for highest.Before(reading(now)) {
 			highest = highest.Add(step)
-			due = due || highest.Minute() == minute && slices.Contains(hours, highest.Hour())
+			due = due || (highest.Minute() == minute && slices.Contains(hours, highest.Hour()))
 		}
 		if due {
 			ticks = append(ticks, now)

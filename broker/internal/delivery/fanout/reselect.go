@@ -86,7 +86,7 @@ func (s *Selection) Changed(more, fewer []wire.Filter) *Selection {
 	out := make([]wire.Filter, 0, len(had)+len(more))
 	for len(had) > 0 || len(more) > 0 {
 		var f wire.Filter
-		if len(more) == 0 || len(had) > 0 && compareFilters(had[0], more[0]) <= 0 {
+		if len(more) == 0 || (len(had) > 0 && compareFilters(had[0], more[0]) <= 0) {
 			f, had = had[0], had[1:]
 		} else {
 			f, more = more[0], more[1:]

@@ -156,7 +156,7 @@ func (w *watcher) settled(t interface{ Fatalf(string, ...any) }, keys [][]byte) 
 		_, came := slices.BinarySearch(w.got, offset)
 		due := slices.ContainsFunc(all, func(x watched) bool { return x.from <= offset && offset < x.until && x.filter.Matches(key) })
 		may := slices.ContainsFunc(all, func(x watched) bool { return x.filter.Matches(key) })
-		if due && !came || came && !may {
+		if (due && !came) || (came && !may) {
 			t.Fatalf("record %d with key %q: delivered %v, matches an active filter %v, matches any filter %v; watches %+v", offset, key, came, due, may, all)
 		}
 		if due {
@@ -191,7 +191,7 @@ func TestReselect(t *testing.T) {
 		}
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			what := rapid.IntRange(0, 9).Draw(t, "what")
-			if len(watchers) == 0 || what == 0 && len(watchers) < 4 {
+			if len(watchers) == 0 || (what == 0 && len(watchers) < 4) {
 				watchers = append(watchers, newWatcher(h, rapid.IntRange(1, 20).Draw(t, "queue")))
 				continue
 			}

@@ -32,7 +32,7 @@ func (r *onDisk) browseAll(f wire.Browse) (out []wire.BrowsedMessage) {
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		if len(got.Messages) > int(f.Limit) || pages > 2000 || got.More && f.HasAfter && got.Next <= f.After {
+		if len(got.Messages) > int(f.Limit) || pages > 2000 || (got.More && f.HasAfter && got.Next <= f.After) {
 			r.t.Fatalf("page %d after offset %d has %d messages and resumes at %d", pages, f.After, len(got.Messages), got.Next)
 		}
 		out = append(out, got.Messages...)

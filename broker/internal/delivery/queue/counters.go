@@ -87,7 +87,7 @@ func (c *groupCounters) dropDeleted(shards map[*host.Shard][]groupStats, table *
 	maps.DeleteFunc(c.series, func(key groupKey, s *series) bool {
 		_, exists := table.ByID(router.LogID(s.log))
 		groups, leads := led[s.log]
-		return key != groupKey{} && (!exists || leads && !groups[key.group])
+		return key != groupKey{} && (!exists || (leads && !groups[key.group]))
 	})
 }
 

@@ -145,7 +145,7 @@ func oldestAppend(s Shard, x *group.Info) (micros int64, fetching bool) {
 		return micros, false
 	}
 	// An import appends a skip together with the message that follows it.
-	if err != nil || !has(b, x.Next) && !b.IsSkip() {
+	if err != nil || (!has(b, x.Next) && !b.IsSkip()) {
 		return 0, false // deleted, or relocated since x was taken
 	}
 	return b.AppendTime(), false

@@ -311,7 +311,7 @@ func (s *groupStats) add(o *groupStats) {
 
 // earlier returns the earlier of two times, ignoring 0.
 func earlier(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
+	if a == 0 || (b != 0 && b < a) {
 		return b
 	}
 	return a

@@ -134,7 +134,7 @@ func (c *slicer) run(m *member, items []group.Handed) (n int, b []byte, slice bo
 	next := x.NextOffset()
 	for n = 1; n < len(items); n++ {
 		i, last := &items[n], &items[n-1]
-		if i.HandOut != last.HandOut+1 || i.Offset <= last.Offset || i.Offset >= next || i.Sequence != 0 && i.Sequence != at {
+		if i.HandOut != last.HandOut+1 || i.Offset <= last.Offset || i.Offset >= next || (i.Sequence != 0 && i.Sequence != at) {
 			break
 		}
 		if i.Prefetched != last.Prefetched || i.OnDemand != last.OnDemand { // these are flags of the frame

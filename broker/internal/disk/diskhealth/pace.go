@@ -189,7 +189,7 @@ func (p *Pace) reviewWaits(c Cluster, now time.Duration) (longest time.Duration,
 // the given time.
 func isStall(took time.Duration, set *brokerapi.Replication, serving bool, peers map[string]PeerDisk) bool {
 	// Thousands of elections may share the disk, so a leader has longer for its opening.
-	if took < stallAfter || took < HungAfter && !serving {
+	if took < stallAfter || (took < HungAfter && !serving) {
 		return false
 	}
 	better := 0

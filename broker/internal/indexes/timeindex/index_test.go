@@ -82,7 +82,7 @@ func (l *fakeLog) expect(x *Index, q Query, readable []Match) int {
 	var want Match
 	exists := false
 	for _, m := range readable {
-		if m.Millis >= q.Millis && (!exists || q.Largest && m.Millis > want.Millis) {
+		if m.Millis >= q.Millis && (!exists || (q.Largest && m.Millis > want.Millis)) {
 			want, exists = m, true
 		}
 	}

@@ -108,7 +108,7 @@ func (s *search) run(ctx context.Context) error {
 func (s *search) consider(candidates []candidate, b *block, c candidate) []candidate {
 	part := b.part(c.relocated)
 	c.bound = Match{Offset: part.MinOffset, Millis: part.MaxMillis}
-	if !s.improves(c.bound) || c.relocated && c.bound.Offset >= s.StartOffset {
+	if !s.improves(c.bound) || (c.relocated && c.bound.Offset >= s.StartOffset) {
 		return candidates
 	}
 	return append(candidates, c)

@@ -91,7 +91,7 @@ func (j *Job) Count(bytes int) {
 // Try reports whether the job may do a unit of work, which should take less than a millisecond. If it
 // returns false, the job has joined the waitlist, and its wake function is called when it may.
 func (j *Job) Try() bool {
-	if j == nil || j.exempt > 0 || j.working && time.Since(j.began) < slice {
+	if j == nil || j.exempt > 0 || (j.working && time.Since(j.began) < slice) {
 		return true
 	}
 	p := j.pool

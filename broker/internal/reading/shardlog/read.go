@@ -76,7 +76,7 @@ func (l *Log) FindTime(t int64) (uint64, error) {
 	offset, err := files.FindTime(t)
 	m := l.manifest()
 	dropped := errors.Is(err, storage.ErrDropped)
-	if m == nil || err != nil && !dropped {
+	if m == nil || (err != nil && !dropped) {
 		return offset, l.Check(err)
 	}
 	// For a time before the files, they return their first offset without an error. A trim to that would
@@ -85,7 +85,7 @@ func (l *Log) FindTime(t int64) (uint64, error) {
 		return offset, nil
 	}
 	row, ok := m.RowFromTime(t)
-	if !ok || !dropped && row.FromOffset >= offset {
+	if !ok || (!dropped && row.FromOffset >= offset) {
 		return offset, err
 	}
 	return l.Archive.FindTime(row, t)

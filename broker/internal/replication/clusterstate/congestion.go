@@ -26,7 +26,7 @@ func (e *Entry) MaySend(to replica.Session, little bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.outbound(to)
-	if s == nil || little && s.MayOvertake(sender{e}, e.ref) {
+	if s == nil || (little && s.MayOvertake(sender{e}, e.ref)) {
 		return true
 	}
 	return s.MaySend(sender{e})
@@ -36,7 +36,7 @@ func (e *Entry) MaySend(to replica.Session, little bool) bool {
 func (e *Entry) Send(to replica.Session, message *replica.Message) bool {
 	c := e.cluster
 	sent := c.Network().Send(to, message)
-	if len(message.Batches) == 0 || sent && !e.granted.Load() {
+	if len(message.Batches) == 0 || (sent && !e.granted.Load()) {
 		return sent // without congestion, the lock is not needed
 	}
 	c.mu.Lock()

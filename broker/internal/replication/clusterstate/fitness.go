@@ -93,7 +93,7 @@ func (c *Cluster) reviewFitness() {
 		hasStore:  access == brokerapi.StoreUsable,
 		storeLost: access == brokerapi.StoreLost,
 		leaving:   c.stopping || c.Time.Wrong(),
-		hasTime:   c.Time.Known() || c.needsTime && c.Time.HasTime(),
+		hasTime:   c.Time.Known() || (c.needsTime && c.Time.HasTime()),
 	}
 	diskFails := c.Space.KnownFull() || c.reviews < c.unfitUntil || c.Disk.Failing()
 	diskStalls := c.pace.Hung() || c.Disk.Slow()

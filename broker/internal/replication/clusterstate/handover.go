@@ -47,8 +47,8 @@ func (c *Cluster) stillLed() (left, moving bool) {
 	for _, entry := range c.entries {
 		w := &entry.watch
 		next := c.peers.Peer(w.successor)
-		if !w.alone && (w.leader == c.Node || w.leader == "" && next != nil) {
-			left, moving = true, moving || next != nil && next.Outbound() != nil
+		if !w.alone && (w.leader == c.Node || (w.leader == "" && next != nil)) {
+			left, moving = true, moving || (next != nil && next.Outbound() != nil)
 		}
 	}
 	return left, moving

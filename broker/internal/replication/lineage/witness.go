@@ -59,7 +59,7 @@ func (w *Witness) SawPing(node string, run brokerapi.Incarnation, count uint64) 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	old := w.counts.Peers[node]
-	if old.Count != count || count > 0 && old.Disk != run.Disk {
+	if old.Count != count || (count > 0 && old.Disk != run.Disk) {
 		w.counts.Peers[node] = peerCount{run.Disk, run.StartID, count}
 		w.unsaved = true
 	}

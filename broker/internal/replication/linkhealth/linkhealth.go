@@ -157,7 +157,7 @@ func (j *Judge) fails(peers []Peer) bool {
 	var best float64
 	for _, p := range peers {
 		speed := j.speeds[p.Name]
-		if speed.Rate == 0 && !j.slow || speed.Rate*speed.Trip.Seconds() >= margin*longPipe {
+		if (speed.Rate == 0 && !j.slow) || speed.Rate*speed.Trip.Seconds() >= margin*longPipe {
 			return false
 		}
 		best = max(best, speed.Rate)

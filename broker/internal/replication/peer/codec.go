@@ -57,7 +57,7 @@ func (f *frame) Parse(body []byte) error {
 	switch {
 	case f.Kind < replica.Ping || f.Kind > replica.Stored:
 		return fmt.Errorf("unknown peer frame type %d", f.Type())
-	case len(body) < fixedSize || len(body) > fixedSize && f.Kind != replica.Append && f.Kind != replica.Supply && !mayElect(f.Kind):
+	case len(body) < fixedSize || (len(body) > fixedSize && f.Kind != replica.Append && f.Kind != replica.Supply && !mayElect(f.Kind)):
 		return fmt.Errorf("frame of type %d from another broker has an invalid body size of %d bytes", f.Type(), len(body))
 	case body[97]&^(flagDiskFull|flagLazy) != 0:
 		return fmt.Errorf("peer frame has unknown flags %#x", body[97])
@@ -110,7 +110,7 @@ func frameOf(m *replica.Message) wire.Frame {
 
 // mayElect reports whether messages of a kind may carry a [replica.Election].
 func mayElect(k replica.Kind) bool {
-	return k == replica.Release || replica.Poll <= k && k <= replica.Stored && k != replica.Resign
+	return k == replica.Release || (replica.Poll <= k && k <= replica.Stored && k != replica.Resign)
 }
 
 func (f *frame) parseElection(data []byte) error {

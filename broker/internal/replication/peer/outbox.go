@@ -110,7 +110,7 @@ func (o *outbox) send(m *replica.Message) bool {
 
 func (o *outbox) enqueue(now time.Duration, key flowKey, kind replica.Kind, f wire.Frame) bool {
 	size, bound := f.Size(), lowWater+wire.MaxFrame
-	if size <= fixedSize+peersession.SmallAppend && o.flows[key] == nil || kind != replica.Append {
+	if (size <= fixedSize+peersession.SmallAppend && o.flows[key] == nil) || kind != replica.Append {
 		bound = OutboundBytes // a reserve that an import cannot fill
 	}
 	if o.held+size > bound {

@@ -89,7 +89,7 @@ func TestOutboxKeepsEachShardInOrder(t *testing.T) {
 		}
 		drain(t, o, lane, func(m *replica.Message) {
 			shard := m.Shard.Shard
-			if m.Round != got[shard] || shard != 2 && got[2] != sent[2] {
+			if m.Round != got[shard] || (shard != 2 && got[2] != sent[2]) {
 				t.Fatalf("message %d of shard %d arrived after %v", m.Round, shard, got)
 			}
 			got[shard]++

@@ -143,7 +143,7 @@ func (w *window) drainExpired() bool { return w.drainTrips > maxDrainTrips }
 
 // await notes that the last frame was a piece, for which the peer will send a receipt.
 func (w *window) await(now time.Duration, empty bool) {
-	drained := w.sent-w.asked <= slack && len(w.awaited) == 0 || w.drainExpired()
+	drained := (w.sent-w.asked <= slack && len(w.awaited) == 0) || w.drainExpired()
 	timesTrip := empty && drained && now >= w.tripDue
 	if timesTrip {
 		w.drainTrips = 0

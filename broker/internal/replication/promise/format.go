@@ -127,7 +127,7 @@ func decode(data []byte) version {
 		v.records[shard] = r // a later entry replaces an earlier one
 		rest = rest[entrySize:]
 		n := int64(le.Uint32(rest))
-		if rest = rest[4:]; n > int64(len(rest)) || n > 0 && json.Unmarshal(rest[:n], &r.Entry) != nil {
+		if rest = rest[4:]; n > int64(len(rest)) || (n > 0 && json.Unmarshal(rest[:n], &r.Entry) != nil) {
 			return version{}
 		}
 		if n > 0 {

@@ -98,7 +98,7 @@ func (m *member) isRoutine(inbox []clusterstate.Received) bool {
 	return settled && m.coreLog.stored != nil && !slices.ContainsFunc(inbox, func(in clusterstate.Received) bool {
 		kind := in.Message.Kind
 		beginsSegment := slices.ContainsFunc(in.Message.Batches, batch.Batch.IsCheckpointStart)
-		return kind != replica.Append && kind != replica.Ack || beginsSegment
+		return (kind != replica.Append && kind != replica.Ack) || beginsSegment
 	})
 }
 

@@ -32,7 +32,7 @@ func (e memberEnv) Send(to replica.Session, message *replica.Message) bool {
 // MaySend implements [replica.Network]. An opening batch or a small write may overtake a backlog.
 func (e memberEnv) MaySend(to replica.Session) bool {
 	size := (&replica.Message{Batches: e.recent}).Bytes()
-	little := !e.m.leadership.serving || 0 < size && size <= peersession.SmallAppend
+	little := !e.m.leadership.serving || (0 < size && size <= peersession.SmallAppend)
 	return e.m.entry.MaySend(to, little)
 }
 

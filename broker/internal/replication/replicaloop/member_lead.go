@@ -90,7 +90,7 @@ func (m *member) reviewTenure() {
 
 // stuck reports whether the leader has committed nothing for commitTimeout.
 func (m *member) stuck() bool {
-	return m.tenure.lease.Stalled() || !m.leadership.serving && m.store.Clock().Sub(m.tenure.since) >= commitTimeout
+	return m.tenure.lease.Stalled() || (!m.leadership.serving && m.store.Clock().Sub(m.tenure.since) >= commitTimeout)
 }
 
 func (m *member) quorum() (q shard.Quorum, established bool) {

@@ -158,7 +158,7 @@ func (l *memberLog) State() replica.LogState {
 func (l *memberLog) GenerationAt(sequence uint64) (uint64, error) {
 	asked := sequence
 	sequence = l.PastGap(sequence)
-	if end := l.State().End; sequence+1 == end.Length || sequence == end.Length && asked < sequence {
+	if end := l.State().End; sequence+1 == end.Length || (sequence == end.Length && asked < sequence) {
 		return end.Generation, nil
 	}
 	batches, err := l.read(sequence, sequence+1, shardlog.ReadOne)
@@ -326,7 +326,7 @@ func (l *memberLog) Keep(from uint64) error {
 		return l.check(err)
 	}
 	dir, state, entry := l.store.Dir, disk.State(), storage.LostName+"/"
-	if from > state.StartSequence || state.Segments == 1 && state.Bytes <= maxUncommitted {
+	if from > state.StartSequence || (state.Segments == 1 && state.Bytes <= maxUncommitted) {
 		var kept string
 		kept, err = dir.KeepTail(disk, from)
 		entry += path.Base(kept)

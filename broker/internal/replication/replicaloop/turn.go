@@ -127,7 +127,7 @@ func (r *Replica) finish(why *code.Error) {
 }
 
 // Busy reports whether the replica has work for another turn.
-func (r *Replica) Busy() bool { return r.wake.Pending() || r.takesRequests() && r.shard.Busy() }
+func (r *Replica) Busy() bool { return r.wake.Pending() || (r.takesRequests() && r.shard.Busy()) }
 
 // Pause returns how long the replica may go without a turn if nothing arrives.
 func (r *Replica) Pause() time.Duration {

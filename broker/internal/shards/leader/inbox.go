@@ -112,7 +112,7 @@ func (in *inbox) addEvent(p posted) *code.Error {
 		return in.closed
 	}
 	n := sizeOfEvent(p.event)
-	if len(in.events) >= maxInbox || n > 0 && in.bytes > 0 && in.bytes+n > maxInboxBytes {
+	if len(in.events) >= maxInbox || (n > 0 && in.bytes > 0 && in.bytes+n > maxInboxBytes) {
 		return code.New(code.Overloaded, "the inbox (request queue) of shard %d is full: %d requests are queued", in.shard, len(in.events)).Retry(50 * time.Millisecond)
 	}
 	in.events = append(in.events, p)

@@ -64,7 +64,7 @@ func (s *Loop) OutOfSpace() bool {
 // then deletes its uploaded files.
 func (r *retention) observeDisks(full bool) {
 	pressure := r.estimatePressure()
-	if full && !r.diskFull && r.cfg.Tiered || pressure > r.pressure {
+	if (full && !r.diskFull && r.cfg.Tiered) || pressure > r.pressure {
 		r.checkSoon()
 	}
 	r.diskFull, r.pressure = full, pressure

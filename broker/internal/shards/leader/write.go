@@ -149,4 +149,4 @@ func (s *Shard) noteUnvouched() error {
 }
 
 // isPublished reports whether a batch holds records that a client sent.
-func isPublished(b batch.Batch) bool { return b.HasOffsets() && !b.IsExpired() || b.IsStaged() }
+func isPublished(b batch.Batch) bool { return (b.HasOffsets() && !b.IsExpired()) || b.IsStaged() }

@@ -105,7 +105,7 @@ func (r *stagedReader) fill() error {
 		limit := min(releaseBytes-r.bytes, int(until-from)*assumedBatch)
 		chunk, err := r.log.ReadTo(r.buf, from, until, limit)
 		// Only an operator's repair makes a gap, or moves the start past a staged batch.
-		if _, gap := errors.AsType[*storage.GapError](err); gap || errors.Is(err, storage.ErrDropped) && from < r.start {
+		if _, gap := errors.AsType[*storage.GapError](err); gap || (errors.Is(err, storage.ErrDropped) && from < r.start) {
 			r.done++
 			r.lost++
 			continue

@@ -185,7 +185,7 @@ func TestReadsAndSearchesAgreeWithTheBatches(t *testing.T) {
 				until, limit := seq+1+rng.IntN(50), 1+rng.IntN(100_000)
 				chunk, err := a.read(0, uint64(seq), uint64(until), limit)
 				got := slices.Collect(logread.Batches(chunk))
-				if err != nil || len(got) == 0 || len(got) > until-seq || len(got) > 1 && len(chunk) > limit {
+				if err != nil || len(got) == 0 || len(got) > until-seq || (len(got) > 1 && len(chunk) > limit) {
 					t.Fatalf("read [%d, %d) within %d bytes: %d batches, %d bytes, %v", seq, until, limit, len(got), len(chunk), err)
 				}
 				if !slices.EqualFunc(got, a.batches[seq:][:len(got)], func(x, y batch.Batch) bool { return bytes.Equal(x, y) }) {

@@ -75,7 +75,7 @@ func (d *Describer) Step(v *shard.View) {
 		return
 	}
 	now := described{d.Settings.Load(), v}
-	if now.sameAs(d.wanted.Load()) && !d.repeat.Load() || d.Tasks.Closing() {
+	if (now.sameAs(d.wanted.Load()) && !d.repeat.Load()) || d.Tasks.Closing() {
 		return
 	}
 	d.repeat.Store(false)

@@ -48,7 +48,7 @@ func (l limits) exceededBy(rows []batch.TierRow, now time.Time) bool {
 		rest += row.SegmentBytes
 	}
 	old := l.MaxAge > 0 && now.Sub(time.UnixMicro(rows[0].LastAppendTime)) > l.MaxAge
-	return old || l.MaxBytes > 0 && rest >= l.MaxBytes
+	return old || (l.MaxBytes > 0 && rest >= l.MaxBytes)
 }
 
 // outdatedLimits describes the loss by limits that are older than a history's last leader.

@@ -124,7 +124,7 @@ func (p *preparation) awaitCopy(ctx context.Context) (Copy, error) {
 	defer cancel()
 	for {
 		c, ok := p.service.cfg.Copy(p.ref)
-		if ok && (c.View == nil || c.View.Tiered() && c.View.Generation >= p.target.Generation) {
+		if ok && (c.View == nil || (c.View.Tiered() && c.View.Generation >= p.target.Generation)) {
 			return c, nil
 		}
 		if !wait.Sleep(ctx, openPoll) {

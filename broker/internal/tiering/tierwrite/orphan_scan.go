@@ -209,7 +209,7 @@ func (s *OrphanScan) Warnings() (all []string) {
 	for _, id := range sortedIDs(s.stored) {
 		var sum tally
 		for shard, t := range s.stored[id] {
-			if l := s.catalog[id]; l == nil || int(shard) >= l.Shards && !l.Deleted {
+			if l := s.catalog[id]; l == nil || (int(shard) >= l.Shards && !l.Deleted) {
 				sum.objects += t.objects
 				sum.bytes += t.bytes
 			}

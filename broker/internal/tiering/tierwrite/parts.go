@@ -75,7 +75,7 @@ func (p *Parts) begin() *partsTask {
 	files, now := s.Log.Load().ForCore(), s.Log.Clock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.busy || len(files) == 0 || !p.used && p.every == 0 {
+	if p.busy || len(files) == 0 || (!p.used && p.every == 0) {
 		return nil
 	}
 	f := &partFacts{view: s.View.Load(), oldest: files[0], open: files[len(files)-1]}

@@ -66,7 +66,7 @@ func planParts(f *partFacts, objects []tier.Object) partsPlan {
 		sameHistory := holdsPart(f.view.Lineage(), p)
 		row, hasRow := f.view.Manifest.Row(p.Name.From)
 		replaced := sameHistory && hasRow && p.Name.To <= row.ToSequence
-		unneeded := isUnfinished || sameHistory && p.Name.To <= f.passed()
+		unneeded := isUnfinished || (sameHistory && p.Name.To <= f.passed())
 		switch {
 		case (unneeded || replaced) && deletions == maxPartDeletions:
 			plan.againAtRow = 0

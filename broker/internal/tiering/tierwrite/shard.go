@@ -232,7 +232,7 @@ func (s *Shard) beginSweep(now time.Time, v *shard.View) (start uint64, due bool
 	}
 	start = s.heldStart(v)
 	passed, periodic := start >= s.sweepFrom, !now.Before(s.sweepAt)
-	s.busy = s.sweep.err != nil || passed || periodic || s.sweepSoon || s.marked && s.Writer.vouched()
+	s.busy = s.sweep.err != nil || passed || periodic || s.sweepSoon || (s.marked && s.Writer.vouched())
 	s.sweepSoon = false
 	return start, s.busy
 }

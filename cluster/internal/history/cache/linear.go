@@ -98,7 +98,7 @@ func (m *model) does(s keyState, a input) []keyState {
 
 // gone returns the state in which the key is missing at some time before at, if that is possible.
 func (m *model) gone(s keyState, at int64) []keyState {
-	if s.there && (!s.ends || at != 0 && at+m.skew < s.lo) {
+	if s.there && (!s.ends || (at != 0 && at+m.skew < s.lo)) {
 		return nil
 	}
 	if s.there {
@@ -112,7 +112,7 @@ func (m *model) gone(s keyState, at int64) []keyState {
 
 // present returns the state in which the key still exists at some time after at.
 func (m *model) present(s keyState, at int64) (keyState, bool) {
-	if !s.there || s.ends && at-m.skew >= s.hi {
+	if !s.there || (s.ends && at-m.skew >= s.hi) {
 		return s, false
 	}
 	if s.ends {
@@ -126,7 +126,7 @@ func (m *model) has(s keyState, version uint64) (keyState, bool) {
 	if !s.floating {
 		return s, s.version == version
 	}
-	if version <= s.version || s.rank < len(m.known) && version >= m.known[s.rank] {
+	if version <= s.version || (s.rank < len(m.known) && version >= m.known[s.rank]) {
 		return s, false
 	}
 	s.version, s.floating = version, false
@@ -161,7 +161,7 @@ func (m *model) read(s keyState, a input) []keyState {
 	}
 	if a.Expires != nil {
 		at := *a.Expires
-		if (at != 0) != s.ends || s.ends && (at < s.lo-m.skew || at > s.hi+m.skew) {
+		if (at != 0) != s.ends || (s.ends && (at < s.lo-m.skew || at > s.hi+m.skew)) {
 			return nil
 		}
 		s.lo, s.hi = at, at
@@ -359,7 +359,7 @@ func (m *model) inputs(attempts []*attempt) (ops []input) {
 		sums = sums || a.Op == Add
 	}
 	for i, a := range attempts {
-		if a.denied() && (a.Have == nil || a.If != nil && *a.If == *a.Have) || !a.writes() && (a.Outcome != history.Acked || a.Stale) {
+		if (a.denied() && (a.Have == nil || (a.If != nil && *a.If == *a.Have))) || (!a.writes() && (a.Outcome != history.Acked || a.Stale)) {
 			continue
 		}
 		rank, _ := slices.BinarySearch(m.known, a.version)

@@ -188,7 +188,7 @@ func (a *input) sees() uint64 {
 // lost reports whether c has passed a version that an unordered attempt must still observe.
 func (s *sweep) lost(c *config) bool {
 	for _, id := range s.seen {
-		if v := s.ops[id].sees(); v > c.state.version || v == c.state.version && !c.state.floating {
+		if v := s.ops[id].sees(); v > c.state.version || (v == c.state.version && !c.state.floating) {
 			return false
 		}
 		if !s.begun[id] || !c.done.has(s.slot[id]) {
@@ -280,7 +280,7 @@ func (s *sweep) follow(c *config) (longer []*config) {
 	for _, id := range s.open {
 		a := s.ops[id]
 		loose := a.loose()
-		if c.done.has(s.slot[id]) || loose && s.twin[id] >= 0 && !c.done.has(s.slot[s.twin[id]]) {
+		if c.done.has(s.slot[id]) || (loose && s.twin[id] >= 0 && !c.done.has(s.slot[s.twin[id]])) {
 			continue
 		}
 		if loose && c.length >= s.most.run {
@@ -307,7 +307,7 @@ func (s *sweep) follow(c *config) (longer []*config) {
 // settle applies an attempt at once if it does not change the state.
 func (s *sweep) settle(c *config, id int) {
 	a := s.ops[id]
-	if c.done.has(s.slot[id]) || a.writes() && !a.denied() && (a.Outcome != history.Acked || a.Version != 0) {
+	if c.done.has(s.slot[id]) || (a.writes() && !a.denied() && (a.Outcome != history.Acked || a.Version != 0)) {
 		return
 	}
 	after := s.step(c.state, a)
@@ -375,14 +375,14 @@ func (s *keyState) covers(t *keyState) bool {
 	switch {
 	case s.rank != t.rank || s.there != t.there || s.value != t.value || s.loose != t.loose || s.chain != t.chain:
 		return false
-	case s.version > t.version || s.version == t.version && s.floating && !t.floating:
+	case s.version > t.version || (s.version == t.version && s.floating && !t.floating):
 		return false
 	case s.there:
-		return (s.floating || !t.floating && s.version == t.version) && s.ends == t.ends && s.lo <= t.lo && s.hi >= t.hi
+		return (s.floating || (!t.floating && s.version == t.version)) && s.ends == t.ends && s.lo <= t.lo && s.hi >= t.hi
 	case !t.lapsed:
 		return true
 	}
-	return s.lapsed && s.old == t.old && (s.floating || !t.floating && s.version == t.version) &&
+	return s.lapsed && s.old == t.old && (s.floating || (!t.floating && s.version == t.version)) &&
 		s.lo <= t.lo && s.hi >= t.hi
 }
 

@@ -169,7 +169,7 @@ func (l *life) owes(x *committed, skipped, last uint64) uint64 {
 	got := l.got[x.Version]
 	switch {
 	case got != nil:
-		if got.Skipped < skipped || got.Skipped > 0 && !l.w.conflates {
+		if got.Skipped < skipped || (got.Skipped > 0 && !l.w.conflates) {
 			l.report(Missed, x.Key, "got %s with %d skipped, but missed %d", got, got.Skipped, skipped)
 		}
 		return 0
@@ -228,7 +228,7 @@ func (l *life) checkSnapshot(truth []*committed, least uint64) {
 // compare checks the watcher's state against each store listing at an offset that it has reached.
 func (l *life) compare() {
 	for _, s := range l.c.stores {
-		if s.Shard != l.shard || l.waiting || max(l.upto+1, l.next) <= s.AsOf || l.w.conflates && l.next > s.AsOf+1 {
+		if s.Shard != l.shard || l.waiting || max(l.upto+1, l.next) <= s.AsOf || (l.w.conflates && l.next > s.AsOf+1) {
 			continue
 		}
 		have := map[string]*Change{}
@@ -240,7 +240,7 @@ func (l *life) compare() {
 			x, e := fold[key], have[key]
 			switch {
 			case !s.Match(key) || x.Version > s.AsOf: // the snapshot is newer than the listing
-			case x.Kind != Value && e == nil || e == nil && l.c.over(x, s.NotAfter):
+			case (x.Kind != Value && e == nil) || (e == nil && l.c.over(x, s.NotAfter)):
 			case e == nil:
 				l.report(Folded, key, "ends up with %s, but the store at offset %d does not have it", x, s.AsOf)
 			case e.Version != x.Version || e.Value != x.Value || x.Kind != Value:
@@ -275,5 +275,5 @@ func (c *checker) over(x *Change, at int64) bool {
 	if known := c.truth[place{x.Shard, x.Version}]; expires == nil && known != nil {
 		expires = known.Expires
 	}
-	return expires == nil || *expires != 0 && (at == 0 || at+c.skew >= *expires)
+	return expires == nil || (*expires != 0 && (at == 0 || at+c.skew >= *expires))
 }

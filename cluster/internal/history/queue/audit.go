@@ -88,7 +88,7 @@ func (c *checker) endsOf(a *Audit, m Message) *ends {
 		lives := max(p.AppendTime, p.NotBefore) + p.TTL.Microseconds()
 		e.may = a.NotAfter == 0 || lives <= a.NotAfter+c.skew
 	}
-	e.may = e.may || a.Fresh && c.restarted(a.Group, e.push.began)
+	e.may = e.may || (a.Fresh && c.restarted(a.Group, e.push.began))
 	for i := range c.commands {
 		o := &c.commands[i]
 		if o.denied() || !o.covers(a.Group, m) {
@@ -97,10 +97,10 @@ func (c *checker) endsOf(a *Audit, m Message) *ends {
 		switch o.Order {
 		case Cancel:
 			e.may = true
-			e.canceled = e.canceled || o.whole() && !c.restarted(a.Group, o.began)
+			e.canceled = e.canceled || (o.whole() && !c.restarted(a.Group, o.began))
 		case Discard:
 			e.may = true
-			e.discarded = e.discarded || o.whole() && !c.restarted(a.Group, o.began)
+			e.discarded = e.discarded || (o.whole() && !c.restarted(a.Group, o.began))
 		default:
 		}
 	}

@@ -174,8 +174,8 @@ func (c *checker) checkPair(l *line, a, b *claim) {
 		}
 		return
 	}
-	if s := a.accepted(Ack); s != nil && !c.leaderEnded(b.Shard, b.moment, s.ended) ||
-		a.accepted(Reject) != nil && !l.redriven(a.moment, b.moment) {
+	if s := a.accepted(Ack); (s != nil && !c.leaderEnded(b.Shard, b.moment, s.ended)) ||
+		(a.accepted(Reject) != nil && !l.redriven(a.moment, b.moment)) {
 		c.report(Undone, l.group, l.Message, "%s, and %s; then %s", a, a.accepted(Ack, Reject), b)
 		return
 	}
@@ -267,10 +267,10 @@ func (c *checker) checkDenied(l *line, i int) {
 		if s.Outcome != history.Refused || !s.Ended || s.ended == 0 {
 			continue
 		}
-		if c.leaderEnded(x.Shard, x.moment, s.ended) && (s.Op != Ack || l.WritesFail || l.push != nil && l.push.TTL != 0) {
+		if c.leaderEnded(x.Shard, x.moment, s.ended) && (s.Op != Ack || l.WritesFail || (l.push != nil && l.push.TTL != 0)) {
 			continue
 		}
-		if i+1 < len(l.claims) && l.claims[i+1].moment < s.ended || l.settledBy(x, s.ended) {
+		if (i+1 < len(l.claims) && l.claims[i+1].moment < s.ended) || l.settledBy(x, s.ended) {
 			continue
 		}
 		if c.reasons(l, x, s.ended, s.NotAfter) == 0 {

@@ -161,7 +161,7 @@ func (c *checker) possibleFirsts(h *callHistory) (firsts []ending) {
 	for i := range h.endings {
 		x, overtaken := &h.endings[i], false
 		for j := range h.endings {
-			overtaken = overtaken || i != j && c.overtakes(h.line, &h.endings[j], x)
+			overtaken = overtaken || (i != j && c.overtakes(h.line, &h.endings[j], x))
 		}
 		if !overtaken {
 			firsts = append(firsts, *x)
@@ -224,7 +224,7 @@ func (h *callHistory) add(e ending) {
 
 func (h *callHistory) addCommand(o *command) {
 	tooEarly := o.outcome == history.Acked && o.ended < h.began
-	if o.Order != Cancel && o.Order != Restart || o.denied() || tooEarly || !o.covers(h.Call.Group, h.Message) {
+	if (o.Order != Cancel && o.Order != Restart) || o.denied() || tooEarly || !o.covers(h.Call.Group, h.Message) {
 		return
 	}
 	e := ending{state: CallCancelled, began: o.began}

@@ -36,7 +36,7 @@ type item struct {
 
 func (m *model) held(x *item) bool {
 	return x.key != "" && slices.ContainsFunc(m.all, func(y *item) bool {
-		return y != x && y.key == x.key && (y.out || y.waits || y.end == 0 && y.offset < x.offset)
+		return y != x && y.key == x.key && (y.out || y.waits || (y.end == 0 && y.offset < x.offset))
 	})
 }
 
@@ -170,7 +170,7 @@ func TestRandomHistories(t *testing.T) {
 		if found := m.Check(); len(found) > 0 {
 			t.Fatalf("seed %d: %v", seed, found)
 		}
-		if pushed, delivered, settled := m.Counts(); pushed != 8 || delivered == 0 || settled[queue.Ack] == 0 && settled[queue.Reject] == 0 && settled[queue.Nack] == 0 {
+		if pushed, delivered, settled := m.Counts(); pushed != 8 || delivered == 0 || (settled[queue.Ack] == 0 && settled[queue.Reject] == 0 && settled[queue.Nack] == 0) {
 			t.Fatalf("seed %d: %d pushed, %d delivered, %v", seed, pushed, delivered, settled)
 		}
 	}

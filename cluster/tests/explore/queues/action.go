@@ -178,7 +178,7 @@ func (w *World) deliveryActions(to []Action) []Action {
 			f Fault
 			k Kind
 		}{{Nack, doNack}, {Reject, doReject}, {Extend, doExtend}, {Pair, doPair}, {Leave, doRelease}} {
-			if w.left[x.f] > 0 || x.k == doExtend && h.prefetched {
+			if w.left[x.f] > 0 || (x.k == doExtend && h.prefetched) {
 				to = append(to, Action{Kind: x.k, N: n})
 			}
 		}

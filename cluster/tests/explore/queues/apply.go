@@ -74,7 +74,7 @@ func (w *World) forget() {
 	}
 	rest := make([]delivery, 0, len(w.deliveries))
 	for _, h := range w.deliveries {
-		if h.live || h.generation == w.cfg.Generation && h.endedAt > uint64(w.flushed) {
+		if h.live || (h.generation == w.cfg.Generation && h.endedAt > uint64(w.flushed)) {
 			rest = append(rest, h)
 		}
 	}

@@ -36,14 +36,14 @@ func (w *World) checkNotIdle() error {
 	suspects := slices.ContainsFunc(w.ledger.messages, func(m message) bool { return m.logged.crashed }) ||
 		slices.ContainsFunc(w.deliveries, func(d delivery) bool { return d.live && d.suspect })
 	for i, c := range w.consumers {
-		if c.member == nil || c.joined > w.flushed || suspects && c.credit.out > 0 || c.credit.out >= c.credit.most {
+		if c.member == nil || c.joined > w.flushed || (suspects && c.credit.out > 0) || c.credit.out >= c.credit.most {
 			continue
 		}
 		for o, m := range w.ledger.messages {
 			if m.sequence >= uint64(w.flushed) || m.logged.fate != outstanding || m.dueAt() > w.now || m.expired(w.now) {
 				continue
 			}
-			if _, held := w.keyHeld(uint64(o), true); held || w.holder(uint64(o)) != nil || m.key != "" && m.logged.at >= uint64(w.flushed) {
+			if _, held := w.keyHeld(uint64(o), true); held || w.holder(uint64(o)) != nil || (m.key != "" && m.logged.at >= uint64(w.flushed)) {
 				continue
 			}
 			return fmt.Errorf("message %d could be delivered to %s, and is not", o, w.consumers[i].name)
@@ -116,7 +116,7 @@ func (w *World) checkMessage(offset uint64, m message, s group.MessageState) err
 			return errDiffers
 		case s.State == group.StateSettled || s.State == group.StateDead:
 			return errDiffers
-		case h == nil && s.Attempts != m.logged.attempts || h != nil && s.Attempts != h.attempt-1:
+		case (h == nil && s.Attempts != m.logged.attempts) || (h != nil && s.Attempts != h.attempt-1):
 			return errDiffers
 		case h != nil && s.Deadline != h.deadline:
 			return fmt.Errorf("its claim ends at %d: %w", h.deadline, errDiffers)

@@ -47,7 +47,7 @@ func (w *World) command(a Action) error {
 		c.Messages = []group.Message{{
 			Offset: o, AppendTime: m.appendTime, Due: m.due, Expires: m.expires, Key: hashKey(m.key), Priority: m.priority,
 		}}
-		fails = !w.unstarted(o) || m.expires != 0 && m.expires <= c.At
+		fails = !w.unstarted(o) || (m.expires != 0 && m.expires <= c.At)
 	default:
 		return errNone
 	}

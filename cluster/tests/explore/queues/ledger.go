@@ -162,7 +162,7 @@ func (l *ledger) entry(sequence uint64, e batch.Entry, commanded bool) {
 		}
 	case batch.Dead:
 		m := &l.messages[e.Offset]
-		l.late = l.late || e.Removed != batch.DeadKept && e.Offset < l.cursor
+		l.late = l.late || (e.Removed != batch.DeadKept && e.Offset < l.cursor)
 		switch e.Removed {
 		case batch.DeadKept:
 			m.logged = logged{fate: dead, attempts: e.Attempts, at: sequence}

@@ -161,7 +161,7 @@ func (w *World) attempt(may *permits, l *ledger, e batch.Attempt) error {
 	if x.postponed != (e.Count == 0) || !e.Retry {
 		return fmt.Errorf("message %d must keep its key, and count unless it is postponed: %t (Q2)", e.Offset, x.postponed)
 	}
-	if limit := w.setup.Settings.MaxAttempts; x.reject || limit > 0 && e.Attempts >= limit {
+	if limit := w.setup.Settings.MaxAttempts; x.reject || (limit > 0 && e.Attempts >= limit) {
 		return fmt.Errorf("message %d is to be a dead letter", e.Offset)
 	}
 	if e.Due < x.due {
@@ -217,7 +217,7 @@ func (w *World) dead(may *permits, l *ledger, e batch.Dead) error {
 		return fmt.Errorf("it was attempt %d", x.attempt)
 	}
 	limit := w.setup.Settings.MaxAttempts
-	if x.postponed || !x.reject && (limit == 0 || e.Attempts < limit) || x.reject != (e.Reason == batch.DeadRejected) {
+	if x.postponed || (!x.reject && (limit == 0 || e.Attempts < limit)) || x.reject != (e.Reason == batch.DeadRejected) {
 		return fmt.Errorf("it is dead after %d attempts of %d, rejected: %v", e.Attempts, limit, x.reject)
 	}
 	return nil
@@ -348,12 +348,12 @@ func (w *World) keyHeld(offset uint64, maybe bool) (by uint64, held bool) {
 		if uint64(o) == offset || m.key != key {
 			continue
 		}
-		if w.holder(uint64(o)) != nil || m.logged.fate == outstanding && m.logged.retry {
+		if w.holder(uint64(o)) != nil || (m.logged.fate == outstanding && m.logged.retry) {
 			return uint64(o), true
 		}
 		// An expired message is not redelivered after a crash, so its key may be free or still
 		// held.
-		if w.endsUncommitted(uint64(o)) && !m.expired(w.now) || maybe && m.logged.at >= uint64(w.flushed) {
+		if (w.endsUncommitted(uint64(o)) && !m.expired(w.now)) || (maybe && m.logged.at >= uint64(w.flushed)) {
 			return uint64(o), true
 		}
 	}
@@ -381,7 +381,7 @@ func (w *World) checkResponse(a shard.Answer, cut bool) error {
 	x := w.requests[i]
 	w.requests = slices.Delete(slices.Clone(w.requests), i, i+1)
 	if a.Err != nil {
-		if cut || x.refused || x.fails && x.what == doPair {
+		if cut || x.refused || (x.fails && x.what == doPair) {
 			return nil
 		}
 		return fmt.Errorf("%s is refused: %w", kindNames[x.what], a.Err)

@@ -30,7 +30,7 @@ func (w *electorate) checkBroker(n int) error {
 	}
 	for i, c := range w.committed {
 		switch sequence := uint64(i); {
-		case sequence < x.disk.start || sequence < x.disk.flushed && x.disk.at(sequence) == c.entry:
+		case sequence < x.disk.start || (sequence < x.disk.flushed && x.disk.at(sequence) == c.entry):
 		case sequence < x.core.Mark():
 			return fmt.Errorf("S3: batch %d is below the mark but differs or is not flushed", i)
 		case x.core.Leading() && x.core.Generation() >= c.by:

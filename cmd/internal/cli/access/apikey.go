@@ -55,7 +55,7 @@ holds the key of this name, the command succeeds and changes nothing, not even t
 	a.onTenant(create, func(ctx context.Context, c connect.Call) error {
 		spec.Name, spec.ExpiresIn = c.Name, command.Given(flags, "expires-in", life)
 		a.adviseOnSubject(spec.Subject)
-		if *keyFile == "-" || *keyFile != "" && *file != "" {
+		if *keyFile == "-" || (*keyFile != "" && *file != "") {
 			return exit.Misuse("--key-out needs a file, and cannot be combined with --context-out")
 		}
 		if key, ok := savedKey(ctx, c, *keyFile); ok {

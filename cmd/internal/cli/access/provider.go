@@ -45,7 +45,7 @@ func (f *providerFlags) apply(cmd *cobra.Command, p *control.ProviderSpec) error
 	p.Issuer, p.Audience, p.IDClaim = cmp.Or(f.issuer, p.Issuer), cmp.Or(f.audience, p.Audience), cmp.Or(f.idClaim, p.IDClaim)
 	p.Blocked = slices.DeleteFunc(append(p.Blocked, f.block...), func(user string) bool {
 		return slices.ContainsFunc(f.unblock, func(name string) bool {
-			return name == user || strings.Contains(name, "@") && strings.EqualFold(name, user)
+			return name == user || (strings.Contains(name, "@") && strings.EqualFold(name, user))
 		})
 	})
 	if f.caFile != "" {

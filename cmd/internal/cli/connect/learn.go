@@ -28,7 +28,7 @@ func (conn *Connector) rememberMembers(t *Target, instances, brokers []string) {
 		return
 	}
 	c, err := store.Load(t.Name)
-	if err != nil || conn.global.Context != "" && conn.global.Context != t.Name || c.HTTP != t.Listed || c.CA != t.CA {
+	if err != nil || (conn.global.Context != "" && conn.global.Context != t.Name) || c.HTTP != t.Listed || c.CA != t.CA {
 		return
 	}
 	_ = conn.rememberInContext(store, t, c, instances, brokers) // the command works without it, and the next one tries again
@@ -145,7 +145,7 @@ func (conn *Connector) caSaver(t *Target) func(pem []byte) {
 		mu.Lock()
 		defer mu.Unlock()
 		store, err := contexts.Locate(conn.process.Getenv)
-		if err != nil || conn.global.Context != "" && conn.global.Context != t.Name {
+		if err != nil || (conn.global.Context != "" && conn.global.Context != t.Name) {
 			return
 		}
 		c, err := store.Load(t.Name)

@@ -146,7 +146,7 @@ func (t *Target) Redirect(address string) error {
 	}
 	own := len(brokers) > 0 && !slices.ContainsFunc(brokers, func(b string) bool { return !t.has(b) })
 	ownPlane := !slices.ContainsFunc(SplitURLs(http), func(url string) bool { return !slices.Contains(SplitURLs(t.Listed), url) })
-	if !ownPlane || !own && len(brokers) > 0 { // a change to a schema must not go to another cluster
+	if !ownPlane || (!own && len(brokers) > 0) { // a change to a schema must not go to another cluster
 		t.SchemaRegistry = nil
 	}
 	switch {

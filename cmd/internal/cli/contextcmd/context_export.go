@@ -65,7 +65,7 @@ func (a *app) awaitContext(ctx context.Context) {
 	defer cancel()
 	for {
 		c, err := a.Conn.ChosenContext()
-		missing := c == nil && err == nil || errors.Is(err, fs.ErrNotExist)
+		missing := (c == nil && err == nil) || errors.Is(err, fs.ErrNotExist)
 		if !missing || !wait.Sleep(ctx, contextPoll) {
 			return
 		}

@@ -355,7 +355,7 @@ func (k collection) contents(u *control.LogUsage) (size, count string) {
 	if n := u.Figure(k.countName()); n >= 0 {
 		count = strconv.FormatFloat(n, 'f', 0, 64)
 	}
-	if u.DepthIsUpperBound || u.RecordsIsUpperBound && k.countName() == "records" {
+	if u.DepthIsUpperBound || (u.RecordsIsUpperBound && k.countName() == "records") {
 		count = "<=" + count
 	}
 	if u.RemoteBytes != nil {

@@ -26,7 +26,7 @@ func TestUnknownUsageIsNotShownAsZero(t *testing.T) {
 		{"queue info emails", "size ? depth ? traffic ?", "shard 0 is unavailable"},
 	} {
 		got := clitest.PlaneShell(t, &clitest.Plane{}).Run(t.Context(), strings.Fields(tc.args)...)
-		if got.Code != 0 || !strings.Contains(strings.Join(strings.Fields(got.Out), " "), tc.out) || !strings.Contains(got.Err, tc.err) || tc.err == "" && got.Err != "" {
+		if got.Code != 0 || !strings.Contains(strings.Join(strings.Fields(got.Out), " "), tc.out) || !strings.Contains(got.Err, tc.err) || (tc.err == "" && got.Err != "") {
 			t.Errorf("%s: %+v\nwant %q and %q", tc.args, got, tc.out, tc.err)
 		}
 	}

@@ -204,7 +204,7 @@ func (a *app) awaitShardMove(ctx context.Context, c *control.Client, m control.M
 	}
 	shards, err := c.Shards(ctx, tenant, namespace, name)
 	for _, s := range shards {
-		if s.Shard == m.Shard && (!slices.Equal(s.Replicas, m.To) || m.Leader != "" && s.Leader != m.Leader) {
+		if s.Shard == m.Shard && (!slices.Equal(s.Replicas, m.To) || (m.Leader != "" && s.Leader != m.Leader)) {
 			return &exit.Error{
 				Err:  code.New(code.Conflict, "the move did not end as requested"),
 				Data: "the shard is on " + placementText(s.Replicas, s.Leader), Do: "see `margay event list` for the cause",

@@ -58,7 +58,7 @@ func (f *LineFlags) Check(withLines bool) error {
 func (src *Source) recordLines(f *Flags) (lines.Mode, func(line []byte)) {
 	mode := lines.Raw
 	isJSON := src.encoders.Values != nil || strings.HasPrefix(f.KeyFrom, "json:")
-	if f.Input.text || !f.Input.raw && isJSON {
+	if f.Input.text || (!f.Input.raw && isJSON) {
 		mode = lines.Text
 	}
 	quiet := f.Input.raw || mode != lines.Raw

@@ -211,7 +211,7 @@ that they do not overload the consumers.`,
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if rate < 0 || rate == 0 && cmd.Flags().Changed("rate") {
+			if rate < 0 || (rate == 0 && cmd.Flags().Changed("rate")) {
 				return exit.Misuse("--rate %d: want at least 1 per second", rate)
 			}
 			return a.changeLetters(cmd, args, &selection, letterChange{

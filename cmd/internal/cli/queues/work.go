@@ -96,7 +96,7 @@ ones, and exits with 141. A command that fails on the closed pipe uses an attemp
   margay work emails --group mailers --concurrency 8 --run-timeout 1m -- sh -c 'curl -fsS -d @- https://example.com/hook'
   margay work sums --group adders --reply --reply-error 3=bad_expression -- ./calculate`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if at := cmd.ArgsLenAtDash(); len(args) < 2 || at >= 0 && at != 1 {
+			if at := cmd.ArgsLenAtDash(); len(args) < 2 || (at >= 0 && at != 1) {
 				return exit.Misuse("want QUEUE, then -- and the command to run: margay work QUEUE --group GROUP -- COMMAND")
 			}
 			return nil

@@ -119,7 +119,7 @@ func (w *worker) one(ctx context.Context, m *client.Message, enough context.Canc
 	if w.f.count > 0 && n >= w.f.count {
 		enough()
 	}
-	if w.f.count > 0 && n > w.f.count || w.broken.Load() != nil {
+	if (w.f.count > 0 && n > w.f.count) || w.broken.Load() != nil {
 		return m.Release(ctx)
 	}
 	w.running.Add(1)

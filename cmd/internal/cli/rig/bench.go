@@ -222,7 +222,7 @@ func (f *benchFlags) check(args []string, given func(string) bool) error {
 
 func (f *benchFlags) checkServer(args []string) error {
 	switch {
-	case f.connections < 0 || f.connections > f.spec.Clients && f.connections > 0:
+	case f.connections < 0 || (f.connections > f.spec.Clients && f.connections > 0):
 		return exit.Misuse("--connections %d: want 1 to --clients, which is %d", f.connections, f.spec.Clients)
 	case f.serverPID < 0:
 		return exit.Misuse("--server-pid %d: want a process id", f.serverPID)

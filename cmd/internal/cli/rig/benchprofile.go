@@ -59,7 +59,7 @@ func (a *app) benchProfiles(f *benchFlags, t *benchTarget) (*benchProfiles, erro
 
 // watch starts profiling once the run reaches a measured phase.
 func (p *benchProfiles) watch(ctx context.Context, now load.Progress) {
-	if p.dir == "" || now.Phase != phaseMeasuring && now.Phase != phaseReplaying && now.Phase != phaseWorking {
+	if p.dir == "" || (now.Phase != phaseMeasuring && now.Phase != phaseReplaying && now.Phase != phaseWorking) {
 		return
 	}
 	p.once.Do(func() {

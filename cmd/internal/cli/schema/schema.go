@@ -221,7 +221,7 @@ func (a *app) schemaShowCommand() *cobra.Command {
 		var v *rest.Version
 		numbered := cmd.Flags().Changed("version")
 		switch {
-		case (len(args) == 1) == cmd.Flags().Changed("id") || numbered && len(args) == 0:
+		case (len(args) == 1) == cmd.Flags().Changed("id") || (numbered && len(args) == 0):
 			return exit.Misuse("give either SUBJECT, with or without --version, or --id")
 		case len(args) == 0:
 			parsed, invalid := rest.ParseID(*id)

@@ -178,7 +178,7 @@ type schemaDeletion struct {
 // run returns the deleted versions. The API removes only what is already soft-deleted.
 func (d schemaDeletion) run(ctx context.Context, permanent bool) ([]int, error) {
 	versions, err := d.send(ctx, false)
-	if !permanent || err != nil && !errors.Is(err, code.NotFound) {
+	if !permanent || (err != nil && !errors.Is(err, code.NotFound)) {
 		return versions, err
 	}
 	softDeleted := err == nil

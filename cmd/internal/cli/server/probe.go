@@ -35,7 +35,7 @@ func (a *app) probe(ctx context.Context, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil || req.URL.Host == "" || req.URL.Scheme != "http" && req.URL.Scheme != "https" {
+	if err != nil || req.URL.Host == "" || (req.URL.Scheme != "http" && req.URL.Scheme != "https") {
 		return exit.Misuse("%.100q: want a URL such as http://127.0.0.1:7421/readyz", url)
 	}
 	trust := &tls.Config{CurvePreferences: netdial.Curves()}

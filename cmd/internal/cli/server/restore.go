@@ -185,7 +185,7 @@ func (a *app) restore(cmd *cobra.Command, dir string, f *restoreFlags) error {
 
 // openRestoreStore sets the target's store, if the restore needs one and the configuration names one.
 func (a *app) openRestoreStore(cmd *cobra.Command, b *backup.Backup, f *restoreFlags) (err error) {
-	if f.check || f.to.Broker != "" || !b.Tiered() && !f.to.ClaimStore {
+	if f.check || f.to.Broker != "" || (!b.Tiered() && !f.to.ClaimStore) {
 		return nil
 	}
 	f.to.Store, err = a.openStore(cmd, f.config.file)

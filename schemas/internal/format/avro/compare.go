@@ -114,7 +114,7 @@ func (c *comparison) branchFor(r, w *node) *node {
 		if c.steps.Exhausted() {
 			return nil
 		}
-		if branch.kind == w.kind && c.sameName(branch, w) || promotes(w, branch) {
+		if (branch.kind == w.kind && c.sameName(branch, w)) || promotes(w, branch) {
 			return branch
 		}
 	}

@@ -171,7 +171,7 @@ func (n *node) floatBits() int {
 // rounds reports whether a value that the type accepts would be decoded as another number.
 func (n *node) rounds(value any) bool {
 	number, ok := value.(json.Number)
-	if !ok || n.kind != float && n.kind != double {
+	if !ok || (n.kind != float && n.kind != double) {
 		return false
 	}
 	v, _ := strconv.ParseFloat(string(number), n.floatBits())

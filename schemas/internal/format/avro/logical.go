@@ -98,7 +98,7 @@ func (c *clock) parse(value string) (time.Time, error) {
 	if err != nil {
 		return t, fmt.Errorf("want a number or a time like %s, not %.40q", c.layout, value)
 	}
-	if !t.Truncate(c.unit).Equal(t) || c.unit == time.Nanosecond && !time.Unix(0, t.UnixNano()).Equal(t) {
+	if !t.Truncate(c.unit).Equal(t) || (c.unit == time.Nanosecond && !time.Unix(0, t.UnixNano()).Equal(t)) {
 		return t, fmt.Errorf("%.40q does not fit a time in units of %v", value, c.unit)
 	}
 	return t, nil
@@ -117,7 +117,7 @@ func (n *node) decimal(value any) (json.Number, error) {
 	}
 	digits, exponent := jsonvalue.Decimal(number)
 	zeros := exponent + n.Scale
-	if zeros < 0 || digits != "0" && len(strings.TrimPrefix(digits, "-"))+zeros > n.Precision {
+	if zeros < 0 || (digits != "0" && len(strings.TrimPrefix(digits, "-"))+zeros > n.Precision) {
 		return "", fmt.Errorf("%.40s does not fit decimal(%d, %d)", number, n.Precision, n.Scale)
 	}
 	return number, nil

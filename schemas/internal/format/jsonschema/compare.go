@@ -123,7 +123,7 @@ func (c *comparison) compare(r, w *term) *problem {
 		return every(w.parts, func(part *term) *problem { return c.reads(r, part) })
 	case w.op == allOf || r.isUnion():
 		return c.anyCandidate(r, w)
-	case r.op != w.op || r.typ != w.typ && (r.typ != "number" || w.typ != "integer"):
+	case r.op != w.op || (r.typ != w.typ && (r.typ != "number" || w.typ != "integer")):
 		return mismatch(r, w)
 	case r.op == typed:
 		return c.keywords(r.typ, r.schema, w.schema)

@@ -142,7 +142,7 @@ func (c *comparison) contains(r, w *library.Schema) *problem {
 	if r.Contains == nil {
 		return nil
 	}
-	if w.Contains == nil || r.MaxContains != nil && !c.equivalent(r.Contains, w.Contains) {
+	if w.Contains == nil || (r.MaxContains != nil && !c.equivalent(r.Contains, w.Contains)) {
 		return refuse(r, "/contains", "the reader counts items that the writer does not")
 	}
 	one := new(1)
@@ -213,7 +213,7 @@ func (c *comparison) missing(names, from []string) []string {
 // for a missing property, and a name that is absent from the reader's "properties" is ignored.
 func (c *comparison) required(r, w *library.Schema) *problem {
 	for _, name := range c.missing(r.Required, w.Required) {
-		if property := r.Properties[name]; r.Properties == nil || property != nil && property.Default == nil {
+		if property := r.Properties[name]; r.Properties == nil || (property != nil && property.Default == nil) {
 			return refuse(r, "/required", "the reader requires %.80q, which has no default, and the writer does not", name)
 		}
 	}

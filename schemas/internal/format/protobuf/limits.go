@@ -81,7 +81,7 @@ func checkText(text []byte) error {
 }
 
 func isWordByte(c byte) bool {
-	return c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+	return c == '_' || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 }
 
 // commentEnd returns the offset of the last byte of a comment that starts at i, or else i.

@@ -39,7 +39,7 @@ func (s *Schema) Decode(dst, afterID, data []byte, inHeader bool, limit int) ([]
 	}
 	// Some serializers, such as that of kafkajs, write no indexes and mean the first message. Indexes
 	// of fewer than four levels cannot start a message, because they read as the field number 0.
-	if inHeader && len(afterID) > 0 || !s.fitsFirstMessage(data) {
+	if (inHeader && len(afterID) > 0) || !s.fitsFirstMessage(data) {
 		return nil, err
 	}
 	return s.decode(dst, []protoreflect.MessageDescriptor{s.recordTypes().Get(0)}, data, limit)
@@ -303,7 +303,7 @@ func hasWireType(field protoreflect.FieldDescriptor, wireType protowire.Type) bo
 		want = protowire.Fixed64Type
 	default:
 	}
-	return wireType == want || field.IsList() && wireType == protowire.BytesType // a list of numbers may be packed
+	return wireType == want || (field.IsList() && wireType == protowire.BytesType) // a list of numbers may be packed
 }
 
 func (m *meter) longestName(enum protoreflect.EnumDescriptor) int {

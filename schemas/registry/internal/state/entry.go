@@ -86,7 +86,7 @@ func (e *Entry) Valid() bool {
 
 // isTombstone reports whether the entry exists only to tell mirrors of a removal.
 func (e *Entry) isTombstone() bool {
-	return e.Version != nil && e.Version.Removed || e.Settings != nil && *e.Settings == Settings{Subject: e.Settings.Subject}
+	return (e.Version != nil && e.Version.Removed) || (e.Settings != nil && *e.Settings == Settings{Subject: e.Settings.Subject})
 }
 
 // The sizes that count towards [MaxBytes] in addition to the text. They stand for the indexes.

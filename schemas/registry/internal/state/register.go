@@ -25,7 +25,7 @@ type Compare func(level schemas.Level, earlier []*Version) error
 // Registered returns the version of which a proposal is a repetition, or nil.
 func (s *State) Registered(p *Proposal) *Version {
 	versions := slices.DeleteFunc(s.withHash(p.Subject, p.Hash, Live), func(v *Version) bool {
-		return p.ID != NoID && p.ID != v.ID || p.GUID != "" && p.GUID != s.schemaOf(v).GUID || p.Number != 0 && p.Number != v.Number
+		return (p.ID != NoID && p.ID != v.ID) || (p.GUID != "" && p.GUID != s.schemaOf(v).GUID) || (p.Number != 0 && p.Number != v.Number)
 	})
 	return s.choose(versions, p.Text)
 }

@@ -69,7 +69,7 @@ func (r *rig) purge(subject string) {
 // want checks an error's code, which is 0 for none.
 func (r *rig) want(err error, code int) {
 	r.t.Helper()
-	if refusal, ok := errors.AsType[*Error](err); ok && refusal.Code == code || err == nil && code == 0 {
+	if refusal, ok := errors.AsType[*Error](err); (ok && refusal.Code == code) || (err == nil && code == 0) {
 		return
 	}
 	r.t.Fatalf("got the error %v, want code %d", err, code)

@@ -53,7 +53,7 @@ func (s *Schema) omittedBytes() int {
 // hasText compares with the text of a schema that has the same normal form. It ignores white space, which other
 // registries do not keep. White space inside a string cannot differ.
 func (s *Schema) hasText(text string) bool {
-	return s.Omitted == nil && s.Text == text || s.digest() == digestOf(text)
+	return (s.Omitted == nil && s.Text == text) || s.digest() == digestOf(text)
 }
 
 // Resembling returns the schemas of a subject's versions, also the soft-deleted ones, that equal a source but for white

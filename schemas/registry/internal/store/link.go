@@ -221,7 +221,7 @@ func (l *Link) refresh() *connection {
 	route, err := l.locate()
 	l.mu.Lock()
 	c := l.current
-	if c == nil || err == nil && c.route == route && c.Err() == nil && !l.closed {
+	if c == nil || (err == nil && c.route == route && c.Err() == nil && !l.closed) {
 		l.mu.Unlock()
 		return c
 	}
