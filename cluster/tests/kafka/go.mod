@@ -14,7 +14,7 @@ require (
 	github.com/twmb/franz-go/pkg/kmsg v1.15.3
 	github.com/xdg-go/scram v1.4.1
 	golang.org/x/sync v0.25.0
-	margay.dev/client v0.0.0-00010101000000-000000000000
+	margay.dev/client v0.0.0
 	margay.dev/cluster v0.0.0
 	margay.dev/internal v0.0.0
 	margay.dev/node v0.0.0
