@@ -61,6 +61,13 @@ type flight struct {
 
 type item = order.Item[*flight]
 
+// bareLine is an [order.Line] without its methods. The compiler would generate those again in every package
+// that uses a client.
+type bareLine order.Line[*flight]
+
+// lineOf returns a lane's line with its methods. It is no method, because its result would then be reachable.
+func lineOf(l *lane) *order.Line[*flight] { return (*order.Line[*flight])(l.line) }
+
 // encode builds the batch for the item's producer id and sequence. If those are unchanged, a retry
 // sends the same bytes.
 func (f *flight) encode(it *item, pool *builders, c Compression) error {

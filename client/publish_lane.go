@@ -93,13 +93,6 @@ type lane struct {
 	trouble string // why there is no connection; empty when there is one
 }
 
-// bareLine is an [order.Line] without its methods. The compiler would generate those again in every package
-// that uses a client.
-type bareLine order.Line[*flight]
-
-// lineOf returns a lane's line with its methods. It is no method, because its result would then be reachable.
-func lineOf(l *lane) *order.Line[*flight] { return (*order.Line[*flight])(l.line) }
-
 func newLane(p *Publisher, r *route, shard uint32) *lane {
 	cfg := order.Config{
 		Window: window.Narrow, Wait: p.retryWait,
