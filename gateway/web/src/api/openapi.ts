@@ -287,6 +287,10 @@ export interface ProblemDocument {
    */
   status: number;
   /**
+   * Stable name of the cause, if programs must tell it from others of the same code
+   */
+  subcode?: string;
+  /**
    * The status in words
    */
   title: string;
@@ -596,7 +600,7 @@ export interface GroupSettings {
    */
   max_attempts?: number;
   /**
-   * Dead letters at which delivery stops: default 10,000
+   * Dead letters at which delivery stops: 1 to 100,000, default 10,000
    */
   max_dead_letters?: number;
   /**
@@ -604,7 +608,7 @@ export interface GroupSettings {
    */
   order?: "none" | "key";
   /**
-   * Wait after which lower priorities share a quarter of the deliveries: default 1m
+   * Wait after which lower priorities share a quarter of the deliveries: up to 1d, default 1m
    */
   priority_age?: string;
   /**
