@@ -45,6 +45,20 @@ func TestFirstGroupSkipsOnlyTheMessagesThatItsQuestionCounted(t *testing.T) {
 	}
 }
 
+func TestConsumerThatCreatesTheFirstGroupGetsTheMessagesPushedDuringItsQuestion(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "queue create q --shards 3", "push q counted --key a")
+	p := h.onTerminal("consume q --group g --from latest --count 1 --wait 1s")
+	p.await(p.err, "[y/N]")
+	h.ok("push", "q", "late", "--key", "b")
+	p.say("y\n")
+	p.await(p.err, "created group g")
+	p.exit(patience)
+	if got := h.ok("queue", "peek", "q", "--group", "g", "--state", "ready", "-o", "raw"); got != "late\n" {
+		t.Errorf("the waiting messages are %q, want the late one", got)
+	}
+}
+
 func TestTimeInTheFutureDeletesAndSkipsNothing(t *testing.T) {
 	t.Parallel()
 	n := newStockedNode(t)

@@ -75,9 +75,6 @@ func (a *app) join(ctx context.Context, q *queued, f *joinFlags, options ...clie
 	setup, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	options = append(options, client.ConsumerName(cmp.Or(f.name, thisProcess())), client.OnStatus(a.records.ReportStatus(q.full, "")))
-	if f.config != nil {
-		options = append(options, client.EnsureGroup(*f.config))
-	}
 	_, err := q.Group(f.group).Info(setup)
 	isNew := errors.Is(err, code.NotFound)
 	if isNew {
@@ -91,6 +88,9 @@ func (a *app) join(ctx context.Context, q *queued, f *joinFlags, options ...clie
 		}
 		setup, cancel = context.WithTimeout(ctx, a.Global.Timeout) // a person may have taken long to confirm
 		defer cancel()
+	}
+	if f.config != nil { // only now, because the consent changes where the group starts
+		options = append(options, client.EnsureGroup(*f.config))
 	}
 	if isNew && f.config == nil { // a group with settings is no typo
 		a.warnOfSimilarGroup(setup, q, f.group)
