@@ -30,7 +30,7 @@ func TestBodyOfManySmallValuesIsCheapToRefuse(t *testing.T) {
 		{"empty objects", apply, list("tenants", "{}", 2_700_000), http.StatusRequestEntityTooLarge, 128 * megabyte},
 		{"numbers", apply, list("tenants", "0", 4_000_000), http.StatusRequestEntityTooLarge, 128 * megabyte},
 		{"members", apply, "{" + members.String() + `"x":0}`, http.StatusRequestEntityTooLarge, 128 * megabyte},
-		{"the largest body that is decoded", apply, list("tenants", "{}", 100_000), http.StatusUnprocessableEntity, 256 * megabyte},
+		{"the largest body that is decoded", apply, list("tenants", "{}", 100_000), http.StatusRequestEntityTooLarge, 256 * megabyte},
 		{"punctuation in a string", apply, `{"tenants":"\"` + strings.Repeat(",:[", 500_000) + `"}`, http.StatusUnprocessableEntity, 256 * megabyte},
 		{"role", "/v1/tenants/acme/roles", list("grants", "{}", 21_000), http.StatusUnprocessableEntity, 64 * megabyte},
 		{"login", "/v1/token", list("api_key", "{}", 21_000), http.StatusUnprocessableEntity, 64 * megabyte},

@@ -100,7 +100,7 @@ func parse(text []byte) (m File, _ error) {
 	budget := yamltext.Budget{Nodes: 3 * maxValues, Bytes: maxFile}
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	m.stated = map[setting]bool{}
-	d := decoder{stated: m.stated}
+	d := decoder{stated: m.stated, fields: map[reflect.Type]map[string][]int{}}
 	for {
 		var doc yaml.Node
 		err := dec.Decode(&doc)
@@ -129,6 +129,21 @@ func parse(text []byte) (m File, _ error) {
 type decoder struct {
 	resource string // full name of the resource that is being decoded, such as "acme/prod/orders"
 	stated   map[setting]bool
+	fields   map[reflect.Type]map[string][]int // results of fieldsOf
+}
+
+// fieldsOf returns the indexes of a struct's fields by their JSON names. It remembers them, because a server
+// decodes up to a hundred thousand structs before it can refuse a manifest.
+func (d *decoder) fieldsOf(t reflect.Type) map[string][]int {
+	if d.fields[t] == nil {
+		d.fields[t] = map[string][]int{}
+		for _, f := range reflect.VisibleFields(t) {
+			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
+				d.fields[t][name] = f.Index
+			}
+		}
+	}
+	return d.fields[t]
 }
 
 // resolve returns the target of an alias, or else n.
@@ -196,12 +211,7 @@ func (d *decoder) decodeFields(n *yaml.Node, v reflect.Value) error {
 	if err := n.Decode(&values); err != nil { // resolves merge keys
 		return err
 	}
-	fields := map[string][]int{}
-	for _, f := range reflect.VisibleFields(v.Type()) {
-		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
-			fields[name] = f.Index
-		}
-	}
+	fields := d.fieldsOf(v.Type())
 	if name, named := values["name"]; named {
 		parent := d.resource
 		defer func() { d.resource = parent }()
