@@ -59,7 +59,7 @@ func TestZonesAreOfTheStatedRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
-	page, err := os.ReadFile("../../../docs/reference/schedules.md")
+	page, err := os.ReadFile("../../../../docs/reference/schedules.md")
 	if err != nil {
 		t.Fatal(err)
 	}
