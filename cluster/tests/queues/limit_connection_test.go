@@ -305,7 +305,7 @@ func replicationLimits() []limitCase {
 		return errOf(w.q.Push(w.t.Context(), client.Record{}))
 	}
 	return []limitCase{
-		boundary("MaxReplicas", code.BadRequest, "maximum of 7", control.MaxReplicas+1, 3, func(w *world, n int) error {
+		boundary("MaxReplicas", code.BadRequest, "between 1 and 7", control.MaxReplicas+1, 3, func(w *world, n int) error {
 			return w.tryCreate(control.StreamSpec{Replicas: &n})
 		}),
 		// Either the leader reports its expired lease, or an election has already begun.
