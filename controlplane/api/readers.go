@@ -183,6 +183,9 @@ func affected(n uint64, err error) (*payload[control.Affected], error) {
 }
 
 func parseSelection(ctx context.Context, l openLog, s control.DeadLetterSelection) ([]client.MessageID, error) {
+	if s.IDs != nil && len(s.IDs) == 0 { // also with "all": the caller's list may have selected nothing
+		return nil, code.New(code.BadRequest, `"ids" is empty: list some dead letters, or send only "all": true`)
+	}
 	if s.All == (len(s.IDs) > 0) {
 		return nil, code.New(code.BadRequest, `select dead letters with either "ids" or "all": true`)
 	}

@@ -58,6 +58,20 @@ func TestDeadLetterNeedsItsShardIfThereAreSeveral(t *testing.T) {
 	})
 }
 
+func TestEmptyListOfDeadLettersIsRefusedEvenWithAll(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		f := start(t, Config{})
+		f.want(201, "POST "+groups, `{"name":"g"}`)
+		for _, path := range []string{groups, "/logs/q/groups"} {
+			for _, command := range []string{"redrive", "discard"} {
+				if r := f.try("POST "+path+"/g/dead-letters/"+command, `{"all":true,"ids":[]}`); r.status != 400 {
+					t.Errorf("%s below %s: got %d %s", command, path, r.status, r.body)
+				}
+			}
+		}
+	})
+}
+
 func TestDeadLettersNameTheirEncodings(t *testing.T) {
 	simulate(t, testDeadLettersNameTheirEncodings)
 }

@@ -2,7 +2,10 @@
 
 package httpapi
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestRepeatedPurgeKeepsLaterMessages(t *testing.T) {
 	simulate(t, testRepeatedPurgeKeepsLaterMessages)
@@ -27,4 +30,19 @@ func testRepeatedPurgeKeepsLaterMessages(t *testing.T) {
 	if *plan.Count != 2 || *rest.Count != 3 || len(f.receive("wait=0")) != 0 {
 		t.Errorf("purged %d messages and then %d; want 2 and 3, and none to remain", *plan.Count, *rest.Count)
 	}
+}
+
+func TestPurgeRefusesStreamsAndCaches(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		f := start(t, Config{})
+		f.want(200, post, "record")
+		for _, request := range []string{"s/purge?dry_run=true", "s/purge", "s/purge?before=0/0", "c/purge"} {
+			if r := f.try("POST /queues/"+request, ""); r.status != 400 || !strings.Contains(r.body, "not a queue") {
+				t.Errorf("%s: got %d %s", request, r.status, r.body)
+			}
+		}
+		if r := f.want(200, "POST /streams/s/trim?before=latest&dry_run=true", ""); parse[trimResult](r.body).Deleted != 1 {
+			t.Errorf("the stream has lost its record: %s", r.body)
+		}
+	})
 }
