@@ -113,6 +113,16 @@ func TestManifestAddsShardsOnlyWithConsent(t *testing.T) {
 	s.expect(code.BadRequest, errOf(s.DiffMovingKeys(ctx, shopManifest(`"shards": 2`, `"shards": 1`))))
 }
 
+func TestManifestOfOneShardStaysValidAfterThePartitionerHasChanged(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	first := shopManifest(`"shards": 2`, `"shards": 1, "partitioner": "xxh64"`)
+	value(s.Apply(ctx, first, ""))
+	value(s.ApplyMovingKeys(ctx, shopManifest(`"shards": 2`, `"shards": 2, "partitioner": "murmur2"`), ""))
+	if d := value(s.Diff(ctx, first)); len(d.Changes) != 0 {
+		t.Errorf("the first manifest differs: %+v", d)
+	}
+}
+
 func TestExportOmitsTheDefaultsOfASingleNode(t *testing.T) {
 	s, ctx := newSite(t), t.Context()
 	value(s.Apply(ctx, shopManifest(`"ttl": "1h"`, `"replicas": 1, "min_ack": "quorum"`), ""))

@@ -66,6 +66,9 @@ func TestRefusedManifestChangesNothing(t *testing.T) {
 			{`, grants: "subscribe:prod/orders"`, "", "role shop/reader would lose its grants"},
 			{"every: 1m", "cron: 61 * * * *", `schedule "report" of shop/prod/jobs`},
 			{"ack_wait", "ackwait", `line 11: unknown field "ackwait"`},
+			{"{name: workers,", "{name: late, from: 2200-01-01T00:00:00Z,", "want a time between"},
+			{"{name: workers,", "{name: early, from: 1999-12-31T00:00:00Z,", "want a time between"},
+			{"max_age: 7d", "max_age: 7d, partitioner: xxh64", "partitioner: can change only"},
 			{"7d", "1d", "this permanently deletes the records older than 1d"},
 			{"[report]", "[other]", "this permanently skips any waiting messages"},
 		} {
@@ -94,6 +97,79 @@ func TestDigestOrConfirmConsentsToALoss(t *testing.T) {
 				t.Errorf("with %+v: got %+v, %v; want one change", c.options, diff, err)
 			}
 		}
+	})
+}
+
+func TestDigestCoversAllSettingsOfNewGroupsAndSchedules(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, seen := margaytest.Start(t).Admin(), map[string]string{}
+		for _, c := range [][2]string{
+			{"sales", "sales"},
+			{"sales", "costs"},
+			{"east", "west"},
+			{"region", "zone"},
+			{"every: 1m", "every: 2m"},
+			{"every: 1m", "every: 1m, ttl: 1h"},
+			{"every: 1m", "every: 1m, priority: 1"},
+			{"[report]", "[other]"},
+			{"2m", "2m, max_attempts: 0"},
+			{"2m", "2m, from: latest"},
+			{"2m", "2m, delete_after: 1h"},
+			{"2m", "2m, throttle: {max_running: 1}"},
+		} {
+			diff, err := a.ApplyFile(t.Context(), shopWith(t, c[0], c[1]), admin.ApplyOptions{DryRun: true})
+			if other := seen[diff.Digest]; err != nil || other != "" {
+				t.Errorf("%q has the digest of %q: %v", c[1], other, err)
+			}
+			seen[diff.Digest] = c[1]
+		}
+	})
+}
+
+func TestGroupOfAManifestMayStartWithinADay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := margaytest.Start(t).Admin()
+		from := time.Now().Add(23 * time.Hour).Format(time.RFC3339)
+		if _, err := a.ApplyFile(t.Context(), shopWith(t, "2m", "2m, from: "+from), admin.ApplyOptions{}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestManifestRestoresDefaultsThatItStates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := margaytest.Start(t).Admin()
+		apply := func(queue string) control.Diff {
+			diff, err := a.ApplyFile(t.Context(), shopWith(t, "- name: jobs", "- {name: other, "+queue+"}\n          - name: jobs"), admin.ApplyOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return diff
+		}
+		apply("unmatched: refuse, on_full: drop-oldest, fsync: never, max_age: 1d, max_bytes: 1GiB, segment_age: 1h, max_dedup_ids: 5")
+		diff := apply("unmatched: keep, on_full: refuse, fsync: always, max_age: 0s, max_bytes: 0, segment_age: 0s, max_dedup_ids: 0")
+		if len(diff.Changes) != 1 || len(diff.Changes[0].Fields) != 7 {
+			t.Errorf("got %+v, want seven changed settings", diff.Changes)
+		}
+	})
+}
+
+func TestReadOnlySiteAppliesNoPartOfAManifest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := margaytest.StartWithManifest(t, shopFile)
+		if _, err := n.Control().SetReadOnly(t.Context(), ""); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := n.Control().AwaitReadOnly(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range [][2]string{{"name: jobs", "name: fresh"}, {"7d", "8d"}, {"workers", "second"}, {"sales", "costs"}} {
+			_, err := n.Admin().ApplyFile(t.Context(), shopWith(t, c[0], c[1]), admin.ApplyOptions{})
+			if !errors.Is(err, code.ReadOnly) || code.From(err).Class == code.ClassUnknown || strings.Contains(err.Error(), "in part") {
+				t.Errorf("with %s: got %v, want a plain refusal", c[1], err)
+			}
+		}
+		wantShopUnchanged(t, n)
 	})
 }
 
@@ -144,8 +220,17 @@ func TestEachPartOfAManifestNeedsItsOwnGrant(t *testing.T) {
 		wantRefusal(t, applyAs("no-admin", newGroup, "manage,consume:prod/*"), code.PermissionDenied, "admin")
 		wantRefusal(t, applyAs("no-log", newGroup, "admin", "manage,consume:prod/orders"), code.PermissionDenied, "list the groups of shop/prod/jobs")
 		wantRefusal(t, applyAs("no-values", newGroup, "admin", "manage:prod/jobs"), code.PermissionDenied, "may not read the value")
-		newValue := shopWith(t, "sales", "costs")
-		wantRefusal(t, applyAs("no-manage", newValue, "admin", "consume,publish:prod/jobs"), code.PermissionDenied, "in part: update schedule shop/prod/jobs/report")
+		for i, queue := range []string{"jobs", "fresh"} {
+			file := fmt.Appendf(nil, `{tenants: [{name: shop, namespaces: [{name: prod, streams: [{name: extra}],
+				queues: [{name: %s, schedules: [{name: tick, every: 1h}]}]}]}]}`, queue)
+			wantRefusal(t, applyAs(fmt.Sprint("only-admin", i), file, "admin"), code.PermissionDenied, "list the schedules")
+			wantRefusal(t, applyAs(fmt.Sprint("no-publish", i), file, "admin", "manage,consume:prod/*"), code.PermissionDenied, "manage and publish")
+		}
+		if _, err := n.Control().Stream(ctx, "shop", "prod", "extra"); !errors.Is(err, code.NotFound) {
+			t.Errorf("a refused manifest has created its stream: %v", err)
+		}
+		newValue := shopWith(t, "sales", "costs", "7d", "8d")
+		wantRefusal(t, applyAs("no-manage", newValue, "admin", "consume,publish:prod/jobs"), code.PermissionDenied, "update schedule shop/prod/jobs/report")
 		wantShopUnchanged(t, n)
 		if err := applyAs("all", shopWith(t, "{name: workers,", "{name: second,", "sales", "costs"), "admin", "consume,publish,manage:prod/jobs"); err != nil {
 			t.Fatal(err)

@@ -72,12 +72,27 @@ func (a *API) applyManifest(ctx context.Context, in *applyInput) (control.Diff, 
 	case in.DryRun:
 		return plan.Diff, nil
 	}
+	if err := checkScheduleGrants(claimsOf(ctx), plan.Schedules); err != nil {
+		return control.Diff{}, err
+	}
 	return plan.Diff, plan.Apply(ctx, func(loss string) error {
 		if loss == "" || in.Confirm || in.Digest != "" || catalogOnly {
 			return nil
 		}
 		return code.New(code.BadRequest, "this permanently %s: to proceed, set confirm, or the digest of a dry run", loss)
 	})
+}
+
+// checkScheduleGrants refuses schedules that the caller may not set. The brokers would do so only after the catalog
+// has changed, and could call the queue missing, because the control plane's token belongs to no tenant.
+func checkScheduleGrants(claims *token.Claims, changes []manifest.ScheduleChange) error {
+	for i := range changes {
+		x := &changes[i]
+		if !claims.Allows(token.Manage, x.Queue) || !claims.AllowsKey(token.Publish, x.Queue, []byte(x.Schedule)) {
+			return code.New(code.PermissionDenied, "%s schedule %s: this needs the grants manage and publish on its queue", x.Action, x.Name)
+		}
+	}
+	return nil
 }
 
 // mayOmitSettings reports whether a manifest comes from a caller that cannot send an empty value, and so removes

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -90,6 +91,9 @@ func (p *Plan) addGroups(ctx context.Context, f File) error {
 				return err
 			}
 			x := diffGroup(l, stored[i], g)
+			if err := checkStart(&x, time.Now()); err != nil {
+				return err
+			}
 			if x.Action == "create" && !hasPermanent && isPermanent(&g.GroupSettings) {
 				hasPermanent = true
 				x.loss = p.lossOfFirstGroup(&x)
@@ -150,6 +154,17 @@ func checkMaxRunning(l Log, stored []control.GroupDocument, g control.GroupManif
 		g.Name, l.FullName(), g.Throttle.MaxRunning, shards)
 }
 
+// checkStart refuses a new group whose start time is outside the range of the brokers' stream.CheckTime. Like
+// [checkMaxRunning], it does so before the catalog changes.
+func checkStart(x *GroupChange, now time.Time) error {
+	from, err := time.Parse(time.RFC3339, x.Group.From)
+	startsAtTime := x.Action == "create" && err == nil
+	if startsAtTime && (from.UTC().Year() < 2000 || from.Sub(now) > 24*time.Hour) {
+		return &Error{Invalid, fmt.Errorf("group %s: from %s: want a time between the year 2000 and a day from now", x.Name, x.Group.From)}
+	}
+	return nil
+}
+
 // diffGroup compares a group with the stored ones. Without a difference, the result has no action.
 func diffGroup(l Log, stored []control.GroupDocument, g control.GroupManifest) GroupChange {
 	x := GroupChange{Kind: "group", Name: l.FullName() + "/" + g.Name, Log: l, Group: g}
@@ -195,6 +210,7 @@ func (p *Plan) applyGroups(ctx context.Context) (err error) {
 		if err != nil {
 			return fmt.Errorf("%s group %s: %w", x.Action, x.Name, err)
 		}
+		p.changed = true
 	}
 	return nil
 }

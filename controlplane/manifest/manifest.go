@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -72,6 +73,7 @@ type Plan struct {
 	catalog     control.Manifest // the file without its groups and schedules
 	catalogDiff control.Diff
 	newLogs     map[string]bool // full names of the logs that the plan creates
+	changed     bool            // set once Apply has made a change
 }
 
 // NewPlan compares a file with a cluster, and changes nothing.
@@ -97,7 +99,12 @@ func NewPlan(ctx context.Context, c Cluster, f File) (_ *Plan, err error) {
 	}
 	// Without such changes the digest is the catalog's, which every release computes alike.
 	if others := p.Diff.Changes[len(p.catalogDiff.Changes):]; len(others) > 0 {
-		hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", p.Diff.Digest, others, p.Diff.Losses))
+		text := fmt.Appendf(nil, "%q %q %q", p.Diff.Digest, others, p.Diff.Losses)
+		for i := range p.Schedules { // the diff omits the message of a new schedule
+			cfg := &p.Schedules[i].config
+			text = fmt.Appendf(text, " %q %q", cfg.Value, cfg.Headers)
+		}
+		hash := sha256.Sum256(text)
 		p.Diff.Digest = fmt.Sprintf("%x", hash[:16])
 	}
 	return p, checkOmissions(f, p.Diff.Changes)
@@ -119,14 +126,21 @@ func (p *Plan) Apply(ctx context.Context, confirm func(loss string) error) error
 	if err := p.cluster.Apply(ctx, p.catalog, p.catalogDiff); err != nil {
 		return err
 	}
+	p.changed = len(p.catalogDiff.Changes) > 0
 	err := p.applyGroups(ctx)
 	if err == nil {
 		err = p.applySchedules(ctx)
 	}
-	if err != nil {
-		return &Error{AppliedInPart, err}
+	if err == nil || (!p.changed && isRefusal(err)) {
+		return err
 	}
-	return nil
+	return &Error{AppliedInPart, err}
+}
+
+// isRefusal reports whether an error is about the caller or the site, so that every shard refuses the request alike.
+func isRefusal(err error) bool {
+	e := code.From(err)
+	return e.Class != code.ClassUnknown && (e.Code == code.ReadOnly || e.Code == code.PermissionDenied)
 }
 
 // AddGroupsAndSchedules completes the catalog's export m. It uses neither c.Diff nor c.Apply.

@@ -22,17 +22,28 @@ func (c Cluster) listSchedules(ctx context.Context, queues []Log, mayBeNew bool)
 		return nil, nil
 	}
 	schedules := make([][]control.ScheduleManifest, len(queues))
-	return schedules, c.WithClient(ctx, func(ctx context.Context, brokers *client.Client) (err error) {
+	var missing []Log
+	err := c.WithClient(ctx, func(ctx context.Context, brokers *client.Client) (err error) {
 		for i, l := range queues {
 			schedules[i], err = c.schedulesOf(ctx, brokers.Queue(l.FullName()))
-			isNew := mayBeNew && errors.Is(err, code.NotFound)
-			if err != nil && !isNew {
+			if mayBeNew && errors.Is(err, code.NotFound) {
+				missing = append(missing, l)
+			} else if err != nil {
 				return fmt.Errorf("list the schedules of %s: %w", l.FullName(), err)
 			}
 			wait.Progress(ctx)
 		}
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
+	// Brokers check no grant on a queue that is missing, and may report one as missing if the caller has no grant on
+	// it. A listing of groups checks the grant first. It accepts manage, which a new schedule needs anyway.
+	if _, err := c.listGroups(ctx, missing, true); err != nil {
+		return nil, fmt.Errorf("check the grants to list the schedules: %w", err)
+	}
+	return schedules, nil
 }
 
 func (c Cluster) schedulesOf(ctx context.Context, q *client.Queue) (all []control.ScheduleManifest, _ error) {
@@ -133,6 +144,7 @@ func (p *Plan) applySchedules(ctx context.Context) error {
 			if _, err := brokers.Queue(x.Queue).Schedule(x.Schedule).Set(ctx, x.config); err != nil {
 				return fmt.Errorf("%s schedule %s: %w", x.Action, x.Name, err)
 			}
+			p.changed = true
 			wait.Progress(ctx)
 		}
 		return nil

@@ -74,8 +74,15 @@ func (s *Service) commitPlan(ctx context.Context, m *control.Manifest, o ApplyOp
 		if !o.DryRun && !p.isWithin(o.Planned) {
 			return DiffChanged()
 		}
+		if o.DryRun || len(p.steps) == 0 {
+			return nil
+		}
+		// A log's own step would be refused too, but its failure counts as a manifest that was applied in part.
+		if err := tx.CheckWritable(); err != nil {
+			return err
+		}
 		for _, step := range p.steps {
-			if step.write != nil && !o.DryRun {
+			if step.write != nil {
 				step.write(tx)
 				tx.Audit(step.auditEntry(ctx))
 			}

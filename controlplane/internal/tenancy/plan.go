@@ -235,8 +235,8 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 		patch.ImportSource = nil // a manifest from before the cut-over stays valid
 	}
 	patch.MoveKeys = p.options.MoveKeys
-	if *cmp.Or(spec.Shards, &old.Shards) == 1 {
-		patch.Partitioner = nil // the hash of one shard does not matter, and may have changed with added shards
+	if old.FirstShards == 1 && spec.Shards != nil && *spec.Shards == 1 {
+		patch.Partitioner = nil // a manifest from before an addition stays valid, although the hash may have changed with it
 	}
 	problems := append(patch.ApplyFor(&next, p.brokers), logs.ConfigProblems(patch.KafkaConfigs)...)
 	if next != old && len(problems) == 0 {
