@@ -48,6 +48,21 @@ applied`)
 	apply(manifest, 0, "no changes")
 }
 
+func TestManifestWithSchedulesChangesNothingWithoutTheirGrants(t *testing.T) {
+	t.Parallel()
+	h := newHome(t)
+	h.serve()
+	h.ok("tenant", "create", "acme")
+	h.ok("key", "create", "boss", "--tenant", "acme", "--grant", "admin", "--context-out", h.path("boss.yaml"))
+	const manifest = `{tenants: {name: acme, namespaces: {name: prod, queues: {name: reports, schedules: {name: tick, every: 1h}}}}}`
+	if r := h.run(manifest, "apply", "-f", "-", "--context", h.path("boss.yaml")); r.code == 0 || !strings.Contains(r.err, "does not grant") {
+		t.Errorf("apply: %+v", r)
+	}
+	if exported := h.ok("export", "--tenant", "acme"); strings.Contains(exported, "reports") {
+		t.Errorf("the queue was created:\n%s", exported)
+	}
+}
+
 func TestPublisherNeitherSeesNorErasesAScheduleValue(t *testing.T) {
 	t.Parallel()
 	h := newHome(t)
