@@ -11,7 +11,7 @@ import (
 // each step, the compaction of one segment, is admitted first:
 //
 //  1. An erasure must fit in [Spare], as if no other shard were erasing. If it does not, a request fails, and
-//     [Cleanup.MaxLag] waits. Neither writes anything.
+//     [Cleanup.MaxLag] waits. Neither writes anything. If it would relocate records while a follower is absent, both wait.
 //  2. The step reserves its [Need]. If the reservations of other shards leave too little, it waits for its turn.
 //
 // Compaction by size frees space, and must run on a full disk too. It skips the first check.
@@ -27,6 +27,7 @@ const (
 // shards have reserved, because they release that again.
 type Spare struct {
 	Disk, Memory int64
+	Absent       string   // a follower that does not respond, so that Disk does not cover it; "" if there is none
 	Reserver     Reserver // nil if the shard shares its budgets with no other
 }
 
@@ -80,7 +81,8 @@ func (c *compactor) needOf(found *Garbage) (need Need) {
 	return need
 }
 
-// checkResources returns an error if an erasure would not fit even without those of other shards.
+// checkResources returns an error if an erasure would not fit even without those of other shards. The code is
+// [code.Unavailable] if only an absent follower is in the way.
 func (c *compactor) checkResources(found *Garbage, tick Tick) *code.Error {
 	need := c.needOf(found)
 	switch spare := tick.Spare; {
@@ -89,11 +91,17 @@ func (c *compactor) checkResources(found *Garbage, tick Tick) *code.Error {
 	case spare == nil:
 	case c.busy(): // a step has used some of the space, and is about to free more
 	case need.Disk > max(spare.Disk, 0):
-		return code.New(code.StorageFull, "compact: the live records of one segment need up to %d bytes of disk space on each replica, and it may use %d: "+
+		return code.New(code.StorageFull, "compact: the live records of one segment need up to %d bytes of disk space on each replica, and may take %d "+
+			"(3/4 of the free space above the reserve on the fullest replica, which may be a follower, divided by the number of replicas): "+
 			"free some space, and compact again; no record was lost", need.Disk, max(spare.Disk, 0))
 	case need.Memory > max(spare.Memory, 0):
 		return code.New(code.TooMany, "compact: relocating %d records needs %d bytes of memory, and storage.key_memory can spare %d: "+
 			"raise it, or let the consumers catch up; no record was lost", found.Unindexed, need.Memory, max(spare.Memory, 0))
+	case spare.Absent != "" && found.RelocatedBytes+c.queue.groups.ReplyBytes() > 0:
+		// A follower cannot refuse the copies when it returns. An earlier report of its space would not do: a new
+		// leader has none, and the disk may have filled since.
+		return code.New(code.Unavailable, "broker %s: it is down or does not respond, and may lack the space for relocated records: "+
+			"start it, or remove it and wipe its disk", spare.Absent)
 	}
 	return nil
 }

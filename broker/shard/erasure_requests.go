@@ -45,6 +45,7 @@ const (
 	awaitingSurvey requestPhase = iota
 	surveying
 	compacting
+	awaitingFollower // see [Spare.Absent]
 	ended
 )
 
@@ -189,6 +190,10 @@ func (c *compactor) reviewRequests(now int64, tick Tick) {
 	oldest := tick.Segments[0]
 	for i := range c.erasure.requests {
 		r := &c.erasure.requests[i]
+		if r.phase == awaitingFollower && (tick.Spare == nil || tick.Spare.Absent == "") {
+			// The newest segment has grown during the wait, so only another survey can tell what it needs.
+			r.phase, r.progress.Reason = awaitingSurvey, ""
+		}
 		if r.phase != compacting {
 			continue
 		}
@@ -201,11 +206,14 @@ func (c *compactor) reviewRequests(now int64, tick Tick) {
 			c.endRequest(r, oldest, holder)
 			continue
 		}
-		if err := c.checkResources(&r.found, tick); err != nil {
+		switch err := c.checkResources(&r.found, tick); {
+		case err == nil:
+			r.progress.Reason = c.compactionObstacle(tick)
+		case err.Code == code.Unavailable: // the follower may only be restarting
+			r.phase, r.progress.Reason = awaitingFollower, err.Message
+		default:
 			r.fail(err)
-			continue
 		}
-		r.progress.Reason = c.compactionObstacle(tick)
 	}
 }
 

@@ -4,6 +4,7 @@ package shard_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -94,4 +95,20 @@ func TestCompactFailsIfTheLogCannotBeRead(t *testing.T) {
 		l.now += time.Minute.Microseconds()
 	}
 	t.Error("the request never fails")
+}
+
+func TestCompactSurveysAgainAfterAFollowerWasAbsent(t *testing.T) {
+	l := cacheWithGarbage(t)
+	l.requestCompaction(1)
+	survey := l.tickForSurvey(nil)
+	l.step(shard.Surveyed{Range: *survey, Found: shard.Garbage{End: survey.To.Sequence, RelocatedBytes: 100}})
+	if l.tickForSurvey(&shard.Spare{Disk: 1 << 30, Absent: "b2"}) != nil {
+		t.Error("a survey started while the follower was absent")
+	}
+	if a := l.requestCompaction(1); a.Err != nil || a.Compaction.Ended || !strings.Contains(a.Compaction.Reason, "b2") {
+		t.Errorf("the response is %+v, %v", a.Compaction, a.Err)
+	}
+	if l.tickForSurvey(&shard.Spare{Disk: 1 << 30}) == nil {
+		t.Error("no survey started after the follower's return")
+	}
 }

@@ -245,6 +245,44 @@ func TestErasureWaitsForAFollowerThatIsShortOfSpace(t *testing.T) {
 	})
 }
 
+// The shards that the stopped broker has led get leaders that have never had its report.
+func TestErasureWaitsForAFollowerThatIsAbsent(t *testing.T) {
+	eachTrigger(t, func(t *testing.T, b *Bubble, lag time.Duration) {
+		x := startCramped(t, b, 3, 0, control.PresetCache, crampedCache(lag))
+		x.fillCache(b.Rand("values"), client.NoCompression)
+		x.leave(100 * crampedShardBytes)
+		absent := x.nodes["b2"]
+		absent.Stop()
+		delete(x.nodes, "b2") // it serves no metrics
+		absent.disk.SetCapacity(absent.disk.Used() + zonedReserve + crampedShardBytes/2)
+		err := x.erase(lag)
+		if lag == 0 && (!errors.Is(err, code.Unavailable) || !strings.Contains(err.Error(), "broker b2: it is down")) {
+			t.Errorf("the request ended with %v, want unavailable and the broker's name", err)
+		}
+		if n := x.metricSum("margay_carried_records_total"); n != 0 {
+			t.Errorf("%v records were relocated while a follower was absent", n)
+		}
+		if n := x.metricSum(waitingErasures); lag > 0 && n != crampedShards {
+			t.Errorf("%v erasures are reported as waiting, want %d", n, crampedShards)
+		}
+
+		absent.Boot()
+		x.nodes["b2"] = absent
+		x.watch(absent)
+		x.awaitOnline()
+		x.keepWriting(5 * time.Second)
+		time.Sleep(15 * time.Second)
+		x.wantReserveUnused()
+
+		x.leave(8 * crampedShardBytes)
+		time.Sleep(2 * time.Second) // the broker measures its disk every second
+		must(0, x.erase(lag))(t)
+		x.wantReserveUnused()
+		x.wantGone(secret)
+		x.wantLiveValues()
+	})
+}
+
 func TestErasureThatDoesNotFitWritesNothing(t *testing.T) {
 	eachTrigger(t, func(t *testing.T, b *Bubble, lag time.Duration) {
 		x := startCramped(t, b, 1, 0, control.PresetCache, crampedCache(lag))

@@ -14,8 +14,13 @@ func erasureRules() []mutation {
 		},
 		{
 			name: "erase-into-a-followers-reserve", why: "A follower with less space than its leader would fill, and stay full.",
-			file: "broker/internal/replication/replicaloop/member_lead.go", old: "m.shard.ReportFollowerSpare(followers.LeastSpare)", new: "",
+			file: "broker/internal/replication/replicaloop/member_lead.go", old: "ReportFollowers(followers.LeastSpare,", new: "ReportFollowers(1<<62,",
 			caught: by("cluster/tests/bubble", "TestErasureWaitsForAFollowerThatIsShortOfSpace"),
+		},
+		{
+			name: "erase-while-a-follower-is-absent", why: "The follower would fill its disk when it returns.",
+			file: "broker/internal/replication/replicaloop/member_lead.go", old: "followers.Absent)", new: `"")`,
+			caught: by(bubble, "TestErasureWaitsForAFollowerThatIsAbsent"),
 		},
 		{
 			name: "erase-journal-frames-that-a-replay-needs",

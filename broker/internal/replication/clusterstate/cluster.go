@@ -198,7 +198,7 @@ func (c *Cluster) leaseEnd(ref Ref, generation uint64, set *brokerapi.Replicatio
 	return c.peers.LeaseEnd(ref, generation, set)
 }
 
-// FollowerSpace describes the disks of the connected followers.
+// FollowerSpace describes the disks of the followers.
 func (c *Cluster) FollowerSpace(set *brokerapi.Replication) peersession.FollowerSpace {
 	return c.peers.FollowerSpace(set)
 }

@@ -3,6 +3,7 @@
 package peersession
 
 import (
+	"math"
 	"reflect"
 	"slices"
 	"testing"
@@ -116,6 +117,27 @@ func TestDroppedResponseEndsTheSessionButNotItsLease(t *testing.T) {
 	if got := r.LastPing(in.ID()); got != r.now {
 		t.Errorf("the last ping of a removed peer is at %v", got)
 	}
+}
+
+func TestFollowerIsAbsentUntilItsFirstPong(t *testing.T) {
+	r, set := newRig(), &brokerapi.Replication{Members: []string{"a", "b", "removed"}}
+	want := func(when string, space FollowerSpace) {
+		t.Helper()
+		if got := r.FollowerSpace(set); got != space {
+			t.Errorf("%s: got %+v, want %+v", when, got, space)
+		}
+	}
+	want("without a session", FollowerSpace{LeastSpare: math.MaxInt64, Absent: "b"})
+	out, _ := r.connect(true)
+	want("without a pong", FollowerSpace{Free: 1, LeastSpare: math.MaxInt64, Absent: "b"})
+	out.HearPong(Pong{})
+	want("after a pong of 0.14", FollowerSpace{Free: 1, LeastSpare: math.MaxInt64})
+	out.HearPong(Pong{DiskSpare: 1024})
+	want("after a report", FollowerSpace{Free: 1, LeastSpare: 1024})
+	out.Close()
+	want("after the session", FollowerSpace{LeastSpare: math.MaxInt64, Absent: "b"})
+	set.Lost = []string{"b"}
+	want("without its copy", FollowerSpace{LeastSpare: math.MaxInt64})
 }
 
 func TestRefusedAnnouncementIsSentOnce(t *testing.T) {

@@ -3,6 +3,8 @@
 package peersession
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,7 +37,7 @@ type Session struct {
 	leasesMu    sync.Mutex // guards leases, so that an ack does not need the table's lock
 	leases      replica.Leases
 	diskFull    atomic.Bool  // the peer's disk, in its last response
-	diskSpare   atomic.Int64 // [Pong.DiskSpare] of its last pong
+	diskSpare   atomic.Int64 // [Pong.DiskSpare] of its last pong; zero before the first, math.MaxInt64 if unknown
 	queue       sendQueue
 	unannounced []control.ShardRef // shards whose assignment is yet to be sent
 }
@@ -138,7 +140,7 @@ func (s *Session) HearPong(pong Pong) {
 	p.sincePong = 0
 	p.catalogVersion = pong.CatalogVersion
 	p.linkRate = pong.LinkRate
-	s.diskSpare.Store(pong.DiskSpare)
+	s.diskSpare.Store(cmp.Or(pong.DiskSpare, math.MaxInt64)) // release 0.14 reports none, and must not count as absent
 	p.checkReachable()
 
 	hung := p.Disk().Hangs()

@@ -306,25 +306,37 @@ func (t *Table) LeaseEnd(ref control.ShardRef, generation uint64, set *brokerapi
 	return replica.Quorum(ends, set.Majority())
 }
 
-// FollowerSpace describes the disks of a shard's connected followers.
+// FollowerSpace describes the disks of a shard's followers.
 type FollowerSpace struct {
-	Free, Full int   // followers with and without free space
-	LeastSpare int64 // the lowest [Pong.DiskSpare]; math.MaxInt64 if none is known
+	Free, Full int    // connected followers with and without free space
+	LeastSpare int64  // the lowest [Pong.DiskSpare]; math.MaxInt64 if none is known
+	Absent     string // a follower that has no session, or has sent no pong on it; "" if there is none
 }
 
 // FollowerSpace returns what the followers of a set have last reported. It needs no lock.
 func (t *Table) FollowerSpace(set *brokerapi.Replication) FollowerSpace {
 	space := FollowerSpace{LeastSpare: math.MaxInt64}
-	t.eachFollower(set, func(s *Session) {
+	for _, node := range set.Members {
+		p := t.Peer(node)
+		if p == nil || !set.Counts(node) { // this broker, a removed one, or a member without a copy
+			continue
+		}
+		s := p.Outbound()
+		if s == nil {
+			space.Absent = node
+			continue
+		}
 		if s.diskFull.Load() {
 			space.Full++
 		} else {
 			space.Free++
 		}
-		if spare := s.diskSpare.Load(); spare != 0 {
+		if spare := s.diskSpare.Load(); spare == 0 {
+			space.Absent = node
+		} else {
 			space.LeastSpare = min(space.LeastSpare, spare)
 		}
-	})
+	}
 	return space
 }
 

@@ -164,7 +164,7 @@ func (m *member) checkSpace() (refuse, anyFull bool) {
 	}
 	t, replicas := &m.tenure, m.tenure.lease.Replicas()
 	followers := m.cluster.FollowerSpace(replicas)
-	m.shard.ReportFollowerSpare(followers.LeastSpare)
+	m.shard.ReportFollowers(followers.LeastSpare, followers.Absent)
 	// After a deletion or an election, the reports of free space may be outdated.
 	settled := full && !m.shard.JustDropped() && m.store.Clock().Sub(t.since) > time.Second
 	if settled && followers.Free >= replicas.Majority() {

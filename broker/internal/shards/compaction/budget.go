@@ -55,6 +55,8 @@ type Reservation struct {
 	Copies int64
 	// FollowerSpare is the fewest free bytes that a follower has reported above its reserve, or math.MaxInt64.
 	FollowerSpare int64
+	// AbsentFollower is the value for [shard.Spare.Absent].
+	AbsentFollower string
 
 	from     *reserved // the sum that includes need; nil without a reservation
 	need     shard.Need
@@ -79,7 +81,10 @@ func (r *Reservation) Spare() *shard.Spare {
 	if r.Clock().Sub(r.Budget.erasures.wroteAt) > followerDelay {
 		disk = min(disk, r.FollowerSpare)
 	}
-	return &shard.Spare{Disk: usable(disk) / (marginShare + 1) * marginShare / r.Copies, Memory: usable(r.freeMemory()), Reserver: r}
+	return &shard.Spare{
+		Disk: usable(disk) / (marginShare + 1) * marginShare / r.Copies, Memory: usable(r.freeMemory()),
+		Absent: r.AbsentFollower, Reserver: r,
+	}
 }
 
 // Denied reports whether the latest [shard.Tick] has waited for a turn.

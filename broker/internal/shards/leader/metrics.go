@@ -40,7 +40,7 @@ func NewMetrics(on meter.Set, open func() []*Shard) *Metrics {
 	on.GaugeFunc("margay_dedup_crowded_shards", "Shards whose dedup ids are at 80% of their limit or above.", func() float64 {
 		return float64(crowdedByDedups(open()))
 	})
-	on.GaugeFunc("margay_erasures_waiting", "Shards whose erasure for max_compaction_lag waits for disk space or key memory.", func() float64 {
+	on.GaugeFunc("margay_erasures_waiting", "Shards whose erasure for max_compaction_lag waits for disk space, key memory or a replica.", func() float64 {
 		return float64(waitingErasures(open()))
 	})
 	return &Metrics{

@@ -45,8 +45,11 @@ func (s *Loop) ReportSpace(refuse, anyFull bool) {
 	}
 }
 
-// ReportFollowerSpare records the fewest free bytes that a follower has above its reserve.
-func (s *Loop) ReportFollowerSpare(bytes int64) { s.reservation.FollowerSpare = bytes }
+// ReportFollowers records the fewest free bytes that a follower has above its reserve. absent names a follower
+// that does not respond, or is "".
+func (s *Loop) ReportFollowers(leastSpare int64, absent string) {
+	s.reservation.FollowerSpare, s.reservation.AbsentFollower = leastSpare, absent
+}
 
 // OutOfSpace reports whether this broker has no space for the shard's records.
 func (s *Loop) OutOfSpace() bool {
