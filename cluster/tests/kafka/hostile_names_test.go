@@ -27,8 +27,9 @@ func TestGroupNamesStayTextInCommandsAndMetrics(t *testing.T) {
 			t.Errorf("margay %s: %q", command[0], out)
 		}
 	}
-	if raw := operator.Run(t, s.context, 0, "lag", "--output", "raw"); !strings.Contains(raw, name) {
-		t.Errorf("raw output: %q", raw)
+	raw := operator.Run(t, s.context, 0, "lag", "--output", "raw")
+	if strings.Count(raw, "\n") != 2 || !strings.Contains(raw, strconv.Quote(name)) {
+		t.Errorf("raw output: %q, want one row for each group, with the name quoted", raw)
 	}
 	members := func(label string) string {
 		return "margay_kafka_group_members{group=" + strconv.Quote(label) + `,namespace="default/default"} 1`
