@@ -34,7 +34,6 @@ func TestLinesAsPeopleSaveThem(t *testing.T) {
 		{"raw", "put --raw", "a\t5\r\n", "a\t5\r\n", ""},
 		{"quoted", "put", "a\t\"5\"\nb\t\"6\"\n", "a\t\"5\"\nb\t\"6\"\n", "--format tsv"},
 		{"tsv", "put --format TSV", "\"hits\"\t\"5\"\n\"mode\"\t\"ön\"\n", clean, ""},
-		{"csv", "put --format csv --skip-header", "sep=,\r\nk,v\r\na,\"1,\r\n\r\n\"\"2\",\r\n,,\r\n", "a\t1,\n\n\"2\n", `header "k,v"`},
 		{"json", "pub --key-from json:/id", "\ufeff{\"id\":1}\r\n{\"id\":2}\r\n\r\n", "{\"id\":1}\n{\"id\":2}\n", ""},
 		{"kept", "pub", "a\r\nb\r\n", "a\r\nb\r\n", "--text"},
 		{"pushed", "push", "\ufeffa\n", "\ufeffa\n", "--text"},
@@ -54,7 +53,16 @@ func TestLinesAsPeopleSaveThem(t *testing.T) {
 			t.Errorf("%s: stored %q, want %q", tc.name, stored, tc.want)
 		}
 	}
-	got := h.run("a,\"1\n2\"\n\nb,\"3\n", "put", "csv", "--lines", "--format", "csv")
+	// A raw listing refuses a value with line breaks, so this one is read by its key.
+	h.ok("cache", "create", "csv")
+	got := h.run("sep=,\r\nk,v\r\na,\"1,\r\n\r\n\"\"2\",\r\n,,\r\n", "put", "csv", "--lines", "--format", "csv", "--skip-header")
+	if got.code != 0 || strings.Count(got.err, `header "k,v"`) != 1 {
+		t.Errorf("csv: %+v, want a note about the header", got)
+	}
+	if keys, value := h.ok("cache", "keys", "csv", "-o", "raw"), h.ok("get", "csv", "a", "-o", "raw"); keys != "a\n" || value != "1,\n\n\"2\n" {
+		t.Errorf("csv: stored the keys %q, and the value %q", keys, value)
+	}
+	got = h.run("a,\"1\n2\"\n\nb,\"3\n", "put", "csv", "--lines", "--format", "csv")
 	if got.code != 4 || !strings.Contains(got.err, "line 4") || !strings.Contains(got.err, "unclosed quote") {
 		t.Errorf("unclosed quote: %+v", got)
 	}
