@@ -3,6 +3,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -74,6 +75,26 @@ func TestSubSkipsDeletedRecordsOnlyOnRequest(t *testing.T) {
 	}
 	if got := h.run("", append(sub, "--skip-lost")...); got.code != 0 || got.out != "b\n" || !strings.Contains(got.err, "gap") {
 		t.Errorf("with --skip-lost: %+v, want a gap and the second record", got)
+	}
+}
+
+func TestInterruptedSubReportsTheGapsThatNoRecordHasFollowed(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("stream", "create", "orders", "--shards", "2")
+	h.ok("sub", "orders", "--durable", "reader", "--end")
+	for _, key := range strings.Fields("a b c d e f") {
+		h.ok("pub", "orders", "lost", "--key", key)
+	}
+	h.ok("trim", "orders", "--before", "latest", "--yes")
+	p := h.start("sub", "orders", "--durable", "reader", "--skip-lost")
+	p.await(p.err, "resuming")
+	h.ok("pub", "orders", "later")
+	p.await(p.out, "later")
+	p.signal(os.Interrupt)
+	p.exit(patience)
+	if got := p.err.String(); !strings.Contains(got, "gap: shard 0") || !strings.Contains(got, "gap: shard 1") {
+		t.Errorf("got %q, want a gap in each shard", got)
 	}
 }
 

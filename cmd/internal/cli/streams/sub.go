@@ -215,7 +215,7 @@ func (a *app) printRecords(ctx context.Context, sub *client.Subscription, name s
 	for rec, err := range sub.Records(ctx) {
 		if err != nil {
 			if ctx.Err() != nil {
-				return nil // interrupting a tail is how it ends
+				break // interrupting a tail is how it ends
 			}
 			return subFailure(err, name)
 		}
