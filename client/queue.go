@@ -259,7 +259,8 @@ func errUnmatched(key []byte, index int) *Error {
 
 // Purge permanently deletes every message that was pushed before the call, whether it is ready, delayed, in
 // flight or a dead letter. Groups and schedules stay, and the groups count the messages in
-// [GroupTotals.Lost]. It requires the manage grant.
+// [GroupTotals.Lost]. It requires the manage grant. It fails with [code.BadRequest] unless the log has the
+// setting keep: unsettled, which is a queue's default. Use [Client.Trim] to empty any other log.
 //
 // It returns [PurgePlan.Messages]. To learn whether that is exact, call [Queue.PreparePurge] and
 // [PurgePlan.Run] instead. After an error, some shards may be purged.
@@ -294,6 +295,15 @@ type PurgePlan struct {
 func (q *Queue) PreparePurge(ctx context.Context) (*PurgePlan, error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
+	// Brokers let any log serve as a queue, so a mistaken name could empty a stream. They report no preset, and a
+	// purge must not need the control plane.
+	info, err := q.c.Info(ctx, q.name)
+	if err != nil {
+		return nil, err
+	}
+	if info.Keep != wire.KeepUnsettled {
+		return nil, code.New(code.BadRequest, "purge %s: it is not a queue with keep unsettled: check the name; to empty a stream, trim it", q.name)
+	}
 	// The ends are read once, so that a retry of a trim cannot delete later messages.
 	shards, err := q.c.Offsets(ctx, q.name)
 	if err != nil {

@@ -3,10 +3,12 @@
 package queues_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -21,5 +23,15 @@ func TestPurgePlanDeletesOnlyWhatItCounted(t *testing.T) {
 		w.must(plan.Run(t.Context()))
 		w.must(plan.Run(t.Context()))
 		w.are(w.consume("k").rest(time.Second), "later")
+	})
+}
+
+func TestPurgeRefusesALogThatKeepsAllRecords(t *testing.T) {
+	run(t, &control.QueueSpec{Keep: new(control.KeepAll)}, client.GroupConfig{}, func(t *testing.T, w *world) {
+		w.push("kept")
+		if _, err := w.q.Purge(t.Context()); !errors.Is(err, code.BadRequest) {
+			t.Errorf("got %v, want bad_request", err)
+		}
+		w.are(w.consume("k").rest(time.Second), "kept")
 	})
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/wire"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -181,15 +180,6 @@ func (g *Gateway) registerPurge() {
 func purge(ctx context.Context, c *call, in *purgeInput) error {
 	if in.Before != "" && !strings.Contains(in.Before, "/") {
 		return badRequest("before %.40q: want the before of a dry run", in.Before)
-	}
-	// Brokers let any log serve as a queue, so a mistaken name could empty a stream. They report no preset, and a
-	// purge must not need the control plane.
-	info, err := c.session.client.Info(ctx, c.log)
-	if err != nil {
-		return err
-	}
-	if info.Keep != wire.KeepUnsettled {
-		return badRequest("%s is not a queue with keep unsettled: check the name; to empty a stream, trim it", c.log)
 	}
 	plan, err := c.session.queue(c.log).PreparePurge(ctx)
 	if err != nil {
