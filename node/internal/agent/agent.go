@@ -262,9 +262,7 @@ func (a *Agent) Watch(ctx context.Context, after uint64) (brokerapi.Snapshot, er
 
 // Lead implements host.ControlPlane. The certificate determines the node.
 func (a *Agent) Lead(ctx context.Context, _ string, refs []control.ShardRef) (granted []brokerapi.Assignment, err error) {
-	err = a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, brokerapi.LeadPath, a.catalog.position(), brokerapi.Lead(refs), &granted)
-	})
+	err = a.callAny(ctx, brokerapi.LeadPath, brokerapi.Lead(refs), &granted)
 	if err != nil {
 		return nil, fmt.Errorf("request generations from the control plane: %w", err)
 	}
@@ -273,15 +271,11 @@ func (a *Agent) Lead(ctx context.Context, _ string, refs []control.ShardRef) (gr
 
 // Lagging asks the control plane how many of this broker's copies are not in sync.
 func (a *Agent) Lagging(ctx context.Context) (n int, err error) {
-	err = a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, brokerapi.LaggingPath, a.catalog.position(), struct{}{}, &n)
-	})
+	err = a.callAny(ctx, brokerapi.LaggingPath, struct{}{}, &n)
 	return n, err
 }
 
 // Forget implements host.ControlPlane.
 func (a *Agent) Forget(ctx context.Context, ids ...batch.LogID) error {
-	return a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, brokerapi.ForgetPath, a.catalog.position(), brokerapi.Forget(ids), nil)
-	})
+	return a.callAny(ctx, brokerapi.ForgetPath, brokerapi.Forget(ids), nil)
 }

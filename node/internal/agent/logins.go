@@ -51,16 +51,12 @@ func (a *Agent) FetchLogin(ctx context.Context, name brokerapi.LoginName) (l bro
 	if a.Outage() > 0 {
 		return l, errors.New("the control plane is unreachable")
 	}
-	err = a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, brokerapi.LoginPath, a.catalog.position(), name, &l)
-	})
+	err = a.callAny(ctx, brokerapi.LoginPath, name, &l)
 	return l, err
 }
 
 // LoginToken asks the control plane for the token of a login whose proof the caller has checked.
 func (a *Agent) LoginToken(ctx context.Context, ref brokerapi.LoginRef) (t brokerapi.LoginToken, err error) {
-	err = a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, brokerapi.LoginTokenPath, a.catalog.position(), ref, &t)
-	})
+	err = a.callAny(ctx, brokerapi.LoginTokenPath, ref, &t)
 	return t, err
 }

@@ -19,31 +19,23 @@ type Spool interface {
 
 // RecordAudit returns nil once an instance has committed the broker's audit entries.
 func (a *Agent) RecordAudit(ctx context.Context, entries []control.AuditEntry) error {
-	if len(a.instances()) == 0 { // anyInstance would report success
+	if len(a.instances()) == 0 { // callAny would report success
 		return errors.New("no instance of the control plane is known")
 	}
-	return a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, audit.Path, a.catalog.position(), entries, nil)
-	})
+	return a.callAny(ctx, audit.Path, entries, nil)
 }
 
 // CreateKafkaGroups asks the control plane for the cache of Kafka consumer groups.
 func (a *Agent) CreateKafkaGroups(ctx context.Context) error {
-	return a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, brokerapi.KafkaGroupsPath, a.catalog.position(), struct{}{}, nil)
-	})
+	return a.callAny(ctx, brokerapi.KafkaGroupsPath, struct{}{}, nil)
 }
 
 // EnableKafkaTransactions asks the control plane to allow Kafka transactions.
 func (a *Agent) EnableKafkaTransactions(ctx context.Context) error {
-	return a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, brokerapi.KafkaTransactionsPath, a.catalog.position(), struct{}{}, nil)
-	})
+	return a.callAny(ctx, brokerapi.KafkaTransactionsPath, struct{}{}, nil)
 }
 
 // CreateSchemas asks the control plane for the cache of the schema registry.
 func (a *Agent) CreateSchemas(ctx context.Context) error {
-	return a.anyInstance(func(in *instance) error {
-		return a.call(ctx, in, brokerapi.SchemasPath, a.catalog.position(), struct{}{}, nil)
-	})
+	return a.callAny(ctx, brokerapi.SchemasPath, struct{}{}, nil)
 }

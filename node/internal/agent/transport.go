@@ -99,12 +99,12 @@ func (in *instance) lastCurrent() time.Time {
 	return in.contact.Load().sent
 }
 
-// anyInstance tries the instances until one succeeds, starting with the one heard from last.
+// callAny sends a request to the instances until one succeeds, starting with the one heard from last.
 // Those without a database come last.
-func (a *Agent) anyInstance(try func(*instance) error) (err error) {
+func (a *Agent) callAny(ctx context.Context, path string, body, out any) (err error) {
 	recent := func(x, y *instance) int { return y.lastCurrent().Compare(x.lastCurrent()) }
 	for _, in := range slices.SortedFunc(slices.Values(a.instances()), recent) {
-		if err = try(in); err == nil {
+		if err = a.call(ctx, in, path, a.catalog.position(), body, out); err == nil {
 			break
 		}
 	}
