@@ -25,7 +25,7 @@ func serve(t *testing.T, s *Server) *control.Context {
 	done := make(chan struct{})
 	go func() { defer close(done); _ = h.ServeTLS(l, "", "") }()
 	t.Cleanup(func() { _ = h.Close(); <-done })
-	key, _, err := s.EnsureAPIKey(t.Context(), "owner")
+	key, err := s.RotateAPIKey(t.Context(), "owner")
 	if err != nil {
 		t.Fatal(err)
 	}

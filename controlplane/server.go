@@ -277,60 +277,23 @@ func (s *Server) Forget(ctx context.Context, ids ...batch.LogID) error {
 	return logs.Coded(s.store.Forget(ctx, ids...))
 }
 
-// SetAddress stores the broker's client address, for a broker that learns its port by listening.
-// The certificate does not change: list the host in Config.Hosts.
-func (s *Server) SetAddress(ctx context.Context, address string) error {
-	if err := checkAddress(address); err != nil {
-		return fmt.Errorf("set address: %w", err)
-	}
-	return logs.Coded(s.store.SetNode(ctx, brokerapi.Node{ID: s.cfg.Node, Address: address}))
-}
-
 // EnsureStream creates a stream or returns an identical one. If the name is taken otherwise, it
 // returns code.AlreadyExists.
 func (s *Server) EnsureStream(ctx context.Context, tenant, namespace string, spec control.StreamSpec) (control.Log, bool, error) {
 	return s.logs.Create(ctx, control.PresetStream, tenant, namespace, control.LogSpec(spec))
 }
 
-// EnsureCache is like [Server.EnsureStream] for a cache.
-func (s *Server) EnsureCache(ctx context.Context, tenant, namespace string, spec control.CacheSpec) (control.Log, bool, error) {
-	return s.logs.Create(ctx, control.PresetCache, tenant, namespace, control.LogSpec(spec))
-}
-
-// EnsureQueue is like [Server.EnsureStream] for a queue.
-func (s *Server) EnsureQueue(ctx context.Context, tenant, namespace string, spec control.QueueSpec) (control.Log, bool, error) {
-	return s.logs.Create(ctx, control.PresetQueue, tenant, namespace, control.LogSpec(spec))
-}
-
-// EnsureAPIKey creates an API key with all permissions, unless the name has one. The key is
-// returned only when it is created; [Server.RotateAPIKey] replaces a lost one.
-func (s *Server) EnsureAPIKey(ctx context.Context, name string) (plain string, created bool, err error) {
-	plain, err = s.addAPIKey(ctx, name, false)
-	if errors.Is(err, catalog.ErrExists) {
-		return "", false, nil
-	}
-	return plain, err == nil, logs.Coded(err)
-}
-
-// RotateAPIKey creates an API key. It revokes the name's previous key.
-func (s *Server) RotateAPIKey(ctx context.Context, name string) (plain string, err error) {
-	plain, err = s.addAPIKey(ctx, name, true)
-	return plain, logs.Coded(err)
-}
-
-func (s *Server) addAPIKey(ctx context.Context, name string, replace bool) (string, error) {
+// RotateAPIKey creates an API key with all permissions. It revokes the name's previous key.
+func (s *Server) RotateAPIKey(ctx context.Context, name string) (string, error) {
 	if !control.ValidName(name) {
 		return "", code.New(code.BadRequest, "API key name %.100q is not %s", name, control.NameRule)
 	}
 	plain, row := identity.NewAPIKey(name, control.DefaultTenant, []token.Grant{token.FullGrant()}, s.cfg.Wall().UTC())
-	if replace && name == store.SingleKeyName {
-		if err := s.store.Transact(ctx, func(tx *store.Tx) error { return tx.AddNodeKey(row, s.cfg.Node) }); err != nil {
-			return "", fmt.Errorf("add API key %q: %w", name, err)
-		}
-		return plain, nil
+	if name == store.SingleKeyName {
+		row.Node = s.cfg.Node
 	}
-	if err := s.store.AddAPIKey(ctx, row, replace); err != nil {
-		return "", err
+	if err := s.store.AddAPIKey(ctx, row, true); err != nil {
+		return "", logs.Coded(err)
 	}
 	return plain, nil
 }
@@ -345,15 +308,6 @@ func (s *Server) ValidAPIKey(ctx context.Context, plain string) bool {
 func (s *Server) IssueToken(subject, tenant string, grants []token.Grant, life time.Duration) (string, error) {
 	tok, err := s.issuer.Issue(subject, tenant, grants, s.cfg.Wall().Add(life))
 	return tok, logs.Coded(err)
-}
-
-// Token exchanges an API key, as POST /v1/token does, for code in the same process.
-func (s *Server) Token(ctx context.Context, apiKey string) (control.TokenResponse, error) {
-	tok, expires, err := s.issuer.Exchange(ctx, apiKey)
-	if err != nil {
-		return control.TokenResponse{}, logs.Coded(err)
-	}
-	return control.TokenResponse{Token: tok, ExpiresAt: expires}, nil
 }
 
 // RecordAudit commits the audit entries of the node's broker. It drops those that the catalog already has.

@@ -106,11 +106,11 @@ func TestBrokerFollowsAndLeads(t *testing.T) {
 // A broker can verify the control plane's tokens with only the snapshot.
 func TestBrokerVerifiesOffline(t *testing.T) {
 	s := start(t, t.TempDir())
-	plain, created, err := s.EnsureAPIKey(t.Context(), "owner")
-	if err != nil || !created || !s.ValidAPIKey(t.Context(), plain) {
-		t.Fatal(created, err)
+	plain, err := s.RotateAPIKey(t.Context(), "owner")
+	if err != nil || !s.ValidAPIKey(t.Context(), plain) {
+		t.Fatal(err)
 	}
-	tok, err := s.Token(t.Context(), plain)
+	tok, _, err := s.issuer.Exchange(t.Context(), plain)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,19 +126,19 @@ func TestBrokerVerifiesOffline(t *testing.T) {
 		}
 		return nil
 	}}
-	claims, err := v.Verify(tok.Token)
+	claims, err := v.Verify(tok)
 	if err != nil || claims.Tenant != "default" || !claims.Allows(token.Publish, "default/default/orders") {
 		t.Fatalf("%+v, %v", claims, err)
 	}
 }
 
-func TestAPIKeyIsShownOnce(t *testing.T) {
+func TestAPIKeyLastsUntilItIsRotated(t *testing.T) {
 	dir := t.TempDir()
 	s, err := New(t.Context(), Config{Dir: dir, Node: "n1"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	plain, _, err := s.EnsureAPIKey(t.Context(), "owner")
+	plain, err := s.RotateAPIKey(t.Context(), "owner")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,9 +153,6 @@ func TestAPIKeyIsShownOnce(t *testing.T) {
 	if again.Cluster() != s.Cluster() || !strings.HasPrefix(s.Cluster(), "margay-") {
 		t.Errorf("cluster %q, then %q", s.Cluster(), again.Cluster())
 	}
-	if shown, created, err := again.EnsureAPIKey(t.Context(), "owner"); err != nil || created || shown != "" {
-		t.Errorf("second time: %q, %v, %v", shown, created, err)
-	}
 	if !again.ValidAPIKey(t.Context(), plain) {
 		t.Error("the key is invalid after a restart")
 	}
@@ -163,7 +160,7 @@ func TestAPIKeyIsShownOnce(t *testing.T) {
 	if err != nil || again.ValidAPIKey(t.Context(), plain) || !again.ValidAPIKey(t.Context(), next) {
 		t.Errorf("rotated: %v", err)
 	}
-	if _, _, err := again.EnsureAPIKey(t.Context(), "../x"); !errors.Is(err, code.BadRequest) {
+	if _, err := again.RotateAPIKey(t.Context(), "../x"); !errors.Is(err, code.BadRequest) {
 		t.Errorf("a bad name: %v", err)
 	}
 }
@@ -210,23 +207,6 @@ func TestDirectoryIsReadableOnlyByItsOwner(t *testing.T) {
 	})
 	if err != nil || files != 4 {
 		t.Fatalf("%d files, %v", files, err)
-	}
-}
-
-func TestAddressCanBeSetLater(t *testing.T) {
-	s, err := New(t.Context(), Config{Dir: t.TempDir(), Node: "n1"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	if err := s.SetAddress(t.Context(), "0.0.0.0:1"); err == nil {
-		t.Error("SetAddress accepted a wildcard address")
-	}
-	if err := s.SetAddress(t.Context(), "127.0.0.1:4711"); err != nil {
-		t.Fatal(err)
-	}
-	if snap, err := s.Watch(t.Context(), 0); err != nil || snap.Nodes[0].Address != "127.0.0.1:4711" {
-		t.Fatalf("%+v, %v", snap.Nodes, err)
 	}
 }
 
