@@ -103,10 +103,6 @@ type Credentials interface {
 	AddAPIKey(ctx context.Context, k APIKey, replace bool) error
 	// APIKey returns the key with the id, or [ErrNotFound].
 	APIKey(ctx context.Context, id string) (APIKey, error)
-	// APIKeys returns all API keys in order of name.
-	APIKeys(ctx context.Context) ([]APIKey, error)
-	// RemoveAPIKey removes the key with the id, or returns [ErrNotFound].
-	RemoveAPIKey(ctx context.Context, id string) error
 	// AddSigningKey stores a key that signs tokens. If its id is taken, it returns [ErrExists].
 	AddSigningKey(ctx context.Context, k SigningKey) error
 	// SigningKeys returns all signing keys, oldest first.

@@ -42,19 +42,8 @@ func testAPIKeys(t *testing.T, o Opened) {
 	if _, err := s.APIKey(t.Context(), "i1"); !errors.Is(err, catalog.ErrNotFound) {
 		t.Errorf("the replaced key: %v", err)
 	}
-	third := catalog.APIKey{ID: "i0", Name: "another"}
-	if err := s.AddAPIKey(t.Context(), third, false); err != nil {
-		t.Fatal(err)
-	}
-	all, err := s.APIKeys(t.Context())
-	if err != nil || len(all) != 2 || all[0].ID != "i0" || all[1].ID != "i2" {
-		t.Fatalf("%+v, %v", all, err)
-	}
-	if err := s.RemoveAPIKey(t.Context(), "i2"); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.RemoveAPIKey(t.Context(), "i2"); !errors.Is(err, catalog.ErrNotFound) {
-		t.Errorf("removed twice: %v", err)
+	if got, err := s.APIKey(t.Context(), "i2"); err != nil || got.Name != key.Name {
+		t.Errorf("the replacement: %+v, %v", got, err)
 	}
 }
 

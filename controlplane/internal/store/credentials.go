@@ -54,30 +54,6 @@ func cloneAPIKey(k catalog.APIKey) catalog.APIKey {
 	return k
 }
 
-// APIKeys implements catalog.Credentials.
-func (s *Store) APIKeys(ctx context.Context) (keys []catalog.APIKey, err error) {
-	err = s.View(ctx, func(st *State) error {
-		for _, k := range st.apiKeys {
-			keys = append(keys, cloneAPIKey(k))
-		}
-		return nil
-	})
-	slices.SortFunc(keys, func(a, b catalog.APIKey) int { return cmp.Compare(a.Name, b.Name) })
-	return keys, wrap(err, "list API keys")
-}
-
-// RemoveAPIKey implements catalog.Credentials.
-func (s *Store) RemoveAPIKey(ctx context.Context, id string) error {
-	return wrap(s.Transact(ctx, func(tx *Tx) error {
-		k, ok := tx.apiKeys[id]
-		if !ok {
-			return catalog.ErrNotFound
-		}
-		tx.Revoke(k.Subject())
-		return nil
-	}), "remove API key")
-}
-
 // signingKey is a signing key in memory and in its row. A row has either Seed or Sealed.
 type signingKey struct {
 	catalog.SigningKey
