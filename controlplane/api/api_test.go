@@ -19,8 +19,9 @@ import (
 	"time"
 
 	"margay.dev/controlplane/identity"
-	"margay.dev/controlplane/internal/embedded"
+	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/logs"
+	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -31,7 +32,7 @@ const base = "/v1/tenants/default/namespaces/default/streams"
 type lab struct {
 	t     *testing.T
 	api   *API
-	store *embedded.Store
+	store *store.Store
 	now   time.Time
 	log   lockedBuffer
 	level slog.LevelVar
@@ -60,19 +61,19 @@ func newLab(t *testing.T) *lab {
 	t.Helper()
 	l := &lab{t: t, now: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)}
 	wall := func() time.Time { return l.now }
-	store, err := embedded.Open(filepath.Join(t.TempDir(), "catalog.db"), embedded.Options{})
+	s, err := boltdb.Open(filepath.Join(t.TempDir(), "catalog.db"), 0, store.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = store.Close() })
-	l.store = store
-	issuer, err := identity.NewIssuer(t.Context(), store, "margay/lab", wall)
+	t.Cleanup(func() { _ = s.Close() })
+	l.store = s
+	issuer, err := identity.NewIssuer(t.Context(), s, "margay/lab", wall)
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.level.Set(slog.LevelDebug)
 	l.api, err = New(Config{
-		Logs: &logs.Service{Store: store, Leader: "n1", Wall: wall}, Issuer: issuer, Wall: wall,
+		Logs: &logs.Service{Store: s, Leader: "n1", Wall: wall}, Issuer: issuer, Wall: wall,
 		Logger: slog.New(slog.NewJSONHandler(&l.log, &slog.HandlerOptions{Level: &l.level})), Level: &l.level,
 	})
 	if err != nil {

@@ -96,7 +96,7 @@ type Feed interface {
 	Cluster(ctx context.Context) (string, error)
 }
 
-// Credentials stores API keys and the keys that sign tokens.
+// Credentials is the part of the catalog from which tokens are issued and verified.
 type Credentials interface {
 	// AddAPIKey stores a key under an id and a name. If the id is taken, or the name is taken in the
 	// key's tenant, it returns ErrExists. With replace, it revokes the key of that name instead.
@@ -107,6 +107,14 @@ type Credentials interface {
 	AddSigningKey(ctx context.Context, k SigningKey) error
 	// SigningKeys returns all signing keys, oldest first.
 	SigningKeys(ctx context.Context) ([]SigningKey, error)
+	// AddFirstSigningKey stores a key only if there is none, so that several issuers can start at once.
+	AddFirstSigningKey(ctx context.Context, k SigningKey) error
+	// RoleGrants returns the grants of a tenant's roles, and the sources that can revoke them.
+	RoleGrants(tenant string, roles []string) (grants []token.Grant, sources []string)
+	// Access returns the revocations and quotas.
+	Access() *brokerapi.Access
+	// NameVersions returns the versions at which a log was last created and last deleted.
+	NameVersions(ctx context.Context) (created, deleted uint64)
 }
 
 // APIKey is a stored API key. It can verify the secret but does not contain it.

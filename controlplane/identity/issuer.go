@@ -40,22 +40,6 @@ type keyRing struct {
 	public  map[string]ed25519.PublicKey
 }
 
-// sharedCredentials is a catalog that several issuers may initialize at the same time.
-type sharedCredentials interface {
-	AddFirstSigningKey(context.Context, catalog.SigningKey) error
-}
-
-// directory is a catalog that also has roles and revocations.
-type directory interface {
-	RoleGrants(tenant string, roles []string) (grants []token.Grant, sources []string)
-	Access() *brokerapi.Access
-}
-
-// versioned is a catalog that knows when logs were last created and deleted.
-type versioned interface {
-	NameVersions(context.Context) (created, deleted uint64)
-}
-
 // NewIssuer loads the catalog's signing keys, creating one if there is none. The newest active key
 // signs tokens, and all keys verify them.
 func NewIssuer(ctx context.Context, keys catalog.Credentials, issuer string, wall func() time.Time) (*Issuer, error) {
@@ -68,11 +52,7 @@ func NewIssuer(ctx context.Context, keys catalog.Credentials, issuer string, wal
 		if err != nil {
 			return nil, err
 		}
-		add := keys.AddSigningKey
-		if shared, ok := keys.(sharedCredentials); ok {
-			add = shared.AddFirstSigningKey
-		}
-		if err := add(ctx, k); err != nil {
+		if err := keys.AddFirstSigningKey(ctx, k); err != nil {
 			return nil, err
 		}
 	}
@@ -142,10 +122,8 @@ func (i *Issuer) Exchange(ctx context.Context, apiKey string) (tok string, expir
 // IssueFor signs a token for an authenticated caller. It adds the grants of the roles, binds all
 // grants to c.Name, and limits the token's life to [TokenLife].
 func (i *Issuer) IssueFor(c token.Claims, roles []string) (tok string, expires time.Time, err error) {
-	if d, ok := i.keys.(directory); ok {
-		grants, sources := d.RoleGrants(c.Tenant, roles)
-		c.Grants, c.Sources = slices.Concat(c.Grants, grants), slices.Concat(c.Sources, sources)
-	}
+	grants, sources := i.keys.RoleGrants(c.Tenant, roles)
+	c.Grants, c.Sources = slices.Concat(c.Grants, grants), slices.Concat(c.Sources, sources)
 	if c.Grants, err = token.Bind(c.Grants, c.Name); err != nil {
 		return "", time.Time{}, code.New(code.PermissionDenied, "%w", err)
 	}
@@ -177,9 +155,7 @@ func (i *Issuer) IssueOnBehalf(subject, name string, request *control.AuditEntry
 }
 
 func (i *Issuer) sign(c token.Claims) (string, error) {
-	if v, ok := i.keys.(versioned); ok {
-		c.LogCreated, c.LogDeleted = v.NameVersions(context.Background())
-	}
+	c.LogCreated, c.LogDeleted = i.keys.NameVersions(context.Background())
 	c.Issuer, c.IssuedAt = i.verifier.Issuer, i.wall()
 	ring := i.ring.Load()
 	signer := catalog.Signer(ring.keys, c.IssuedAt)
@@ -198,7 +174,7 @@ func (i *Issuer) PublicKeys() (keys []brokerapi.TokenKey) {
 // Verify checks a token. Its errors are [token.ErrInvalid], [token.ErrExpired] and [token.ErrRevoked].
 func (i *Issuer) Verify(tok string) (*token.Claims, error) {
 	claims, err := i.verifier.Verify(tok)
-	if d, ok := i.keys.(directory); ok && err == nil && d.Access().Revokes(claims) {
+	if err == nil && i.keys.Access().Revokes(claims) {
 		return nil, token.ErrRevoked
 	}
 	return claims, err

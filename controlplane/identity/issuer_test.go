@@ -11,14 +11,15 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
-	"margay.dev/controlplane/internal/embedded"
+	"margay.dev/controlplane/internal/boltdb"
+	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/token"
 )
 
-func openStore(t *testing.T, dir string) *embedded.Store {
+func openStore(t *testing.T, dir string) catalog.Store {
 	t.Helper()
-	s, err := embedded.Open(filepath.Join(dir, "catalog.db"), embedded.Options{})
+	s, err := boltdb.Open(filepath.Join(dir, "catalog.db"), 0, store.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -211,7 +211,7 @@ func logRules() []mutation {
 			old:  "			a.Generation++\n",
 			new:  "			a.Generation = max(a.Generation, 1)\n",
 
-			caught: by("controlplane/internal/embedded", "TestConformance"),
+			caught: by("controlplane/internal/boltdb", "TestConformance"),
 		},
 		{
 			name: "let-time-go-backwards",

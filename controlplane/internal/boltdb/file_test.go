@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package embedded
+package boltdb
 
 import (
 	"crypto/sha256"
@@ -15,15 +15,15 @@ import (
 	bolt "go.etcd.io/bbolt"
 
 	"margay.dev/controlplane/catalog"
-	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/catalogtest"
+	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
-func open(t testing.TB, path string) *Store {
+func openFile(t testing.TB, path string) *store.Store {
 	t.Helper()
-	s, err := Open(path, Options{LockWait: 100 * time.Millisecond})
+	s, err := Open(path, 100*time.Millisecond, store.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,9 +35,9 @@ func TestConformance(t *testing.T) {
 	catalogtest.Run(t, func(t *testing.T) catalogtest.Opened {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "catalog.db")
-		return catalogtest.Opened{Store: open(t, path), Reopen: func(t *testing.T) catalog.Store {
+		return catalogtest.Opened{Store: openFile(t, path), Reopen: func(t *testing.T) catalog.Store {
 			// Copy the file, as a kill would leave it. The open store keeps its lock.
-			return open(t, copyFile(t, path, filepath.Join(dir, "left.db")))
+			return openFile(t, copyFile(t, path, filepath.Join(dir, "left.db")))
 		}}
 	})
 }
@@ -54,7 +54,7 @@ func copyFile(t *testing.T, from, to string) string {
 	return to
 }
 
-func log(name string) control.Log {
+func newLog(name string) control.Log {
 	l := control.Log{ID: batch.NewLogID(), Name: name}
 	l.SetDefaults()
 	return l
@@ -62,9 +62,9 @@ func log(name string) control.Log {
 
 func TestSecondProcessIsRefusedInBoundedTime(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "catalog.db")
-	open(t, path)
+	openFile(t, path)
 	start := time.Now()
-	_, err := Open(path, Options{LockWait: 100 * time.Millisecond})
+	_, err := Open(path, 100*time.Millisecond, store.Options{})
 	if !errors.Is(err, catalog.ErrLocked) || !strings.Contains(err.Error(), "stop that process") {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestSecondProcessIsRefusedInBoundedTime(t *testing.T) {
 
 func TestFileIsReadableOnlyByItsOwner(t *testing.T) {
 	dir := t.TempDir()
-	open(t, filepath.Join(dir, "catalog.db"))
+	openFile(t, filepath.Join(dir, "catalog.db"))
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 1 {
 		t.Fatalf("ReadDir = %v, %v; want only the catalog file", entries, err)
@@ -89,8 +89,8 @@ func TestFileIsReadableOnlyByItsOwner(t *testing.T) {
 // A newer file is refused with both schema versions, and is not modified.
 func TestNewerSchemaIsRefusedUntouched(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "catalog.db")
-	s := open(t, path)
-	if _, err := s.Create(t.Context(), log("a"), "n1"); err != nil {
+	s := openFile(t, path)
+	if _, err := s.Create(t.Context(), newLog("a"), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
@@ -101,14 +101,14 @@ func TestNewerSchemaIsRefusedUntouched(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := errors.Join(db.Update(func(tx *bolt.Tx) error {
-		return tx.Bucket([]byte("meta")).Put([]byte("schema"), []byte{7: Schema + 6})
+		return tx.Bucket([]byte("meta")).Put([]byte("schema"), []byte{7: Schema + 5})
 	}), db.Close()); err != nil {
 		t.Fatal(err)
 	}
 	before := digest(t, path)
-	_, err = Open(path, Options{})
-	if !errors.Is(err, catalog.ErrNewer) || !strings.Contains(err.Error(), fmt.Sprintf("schema is %d", Schema+6)) ||
-		!strings.Contains(err.Error(), fmt.Sprintf("up to %d", boltdb.Schema)) {
+	_, err = Open(path, 0, store.Options{})
+	if !errors.Is(err, catalog.ErrNewer) || !strings.Contains(err.Error(), fmt.Sprintf("schema is %d", Schema+5)) ||
+		!strings.Contains(err.Error(), fmt.Sprintf("up to %d", Schema)) {
 		t.Fatal(err)
 	}
 	if digest(t, path) != before {
@@ -132,7 +132,7 @@ func TestForeignFileIsRefusedUntouched(t *testing.T) {
 	}
 	for _, path := range []string{other, garbage} {
 		before := digest(t, path)
-		if _, err := Open(path, Options{}); err == nil || !strings.Contains(err.Error(), path) {
+		if _, err := Open(path, 0, store.Options{}); err == nil || !strings.Contains(err.Error(), path) {
 			t.Errorf("%s: %v", path, err)
 		}
 		if digest(t, path) != before {
@@ -153,24 +153,24 @@ func digest(t *testing.T, path string) [sha256.Size]byte {
 // The version continues after reopening, so an ETag never identifies two states.
 func TestVersionContinuesAfterReopening(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "catalog.db")
-	s := open(t, path)
-	a, err := s.Create(t.Context(), log("a"), "n1")
+	s := openFile(t, path)
+	a, err := s.Create(t.Context(), newLog("a"), "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	b, err := open(t, path).Create(t.Context(), log("b"), "n1")
+	b, err := openFile(t, path).Create(t.Context(), newLog("b"), "n1")
 	if err != nil || b.Version <= a.Version {
 		t.Fatalf("%d after %d: %v", b.Version, a.Version, err)
 	}
 }
 
 func BenchmarkCreate(b *testing.B) {
-	s := open(b, filepath.Join(b.TempDir(), "catalog.db"))
+	s := openFile(b, filepath.Join(b.TempDir(), "catalog.db"))
 	for i := 0; b.Loop(); i++ {
-		if _, err := s.Create(b.Context(), log(fmt.Sprint("s", i)), "n1"); err != nil {
+		if _, err := s.Create(b.Context(), newLog(fmt.Sprint("s", i)), "n1"); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -178,9 +178,9 @@ func BenchmarkCreate(b *testing.B) {
 
 // BenchmarkSnapshot measures a snapshot of 2,000 logs of 4 shards after a change to one.
 func BenchmarkSnapshot(b *testing.B) {
-	s := open(b, filepath.Join(b.TempDir(), "catalog.db"))
+	s := openFile(b, filepath.Join(b.TempDir(), "catalog.db"))
 	for i := range 2000 {
-		l := log(fmt.Sprint("s", i))
+		l := newLog(fmt.Sprint("s", i))
 		l.Shards = 4
 		if _, err := s.Create(b.Context(), l, "n1"); err != nil {
 			b.Fatal(err)
