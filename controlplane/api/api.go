@@ -24,6 +24,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/history"
 	"margay.dev/controlplane/internal/invite"
 	"margay.dev/controlplane/internal/logs"
@@ -51,9 +52,9 @@ type Config struct {
 	Issuer  *identity.Issuer
 	Wall    func() time.Time
 	Logger  *slog.Logger
-	Level   *slog.LevelVar        // level of Logger; nil: there is no operation to change it
-	Status  func() control.Status // status of the node; nil: there is no operation to ask
-	Cluster Cluster               // if nil, nodes, shards, events and orphans are not served
+	Level   *slog.LevelVar           // level of Logger; nil: there is no operation to change it
+	Status  func() control.Status    // status of the node; nil: there is no operation to ask
+	Cluster *coordinator.Coordinator // if nil, nodes, shards, events and orphans are not served
 
 	// DataPlane is optional. Without it, groups, cursors and connections are not served.
 	DataPlane DataPlane

@@ -10,44 +10,13 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"margay.dev/controlplane/catalog"
-	"margay.dev/controlplane/internal/history"
+	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/rotation"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
-
-// Cluster describes the brokers and the shards on them.
-type Cluster interface {
-	Mover
-	Overview
-	primary
-	measurer
-	streamRecoverer
-	Nodes(ctx context.Context) []control.NodeDocument
-	// Addresses is like Nodes, with only the names and addresses. It is cheaper on a single node.
-	Addresses(ctx context.Context) []control.NodeDocument
-	Shards(ctx context.Context, log catalog.Name) ([]control.ShardDocument, error)
-	Events(ctx context.Context, after uint64) []control.Event
-	Orphans(ctx context.Context) []control.Orphan
-	// Attach adds the orphan with l's ID to the catalog.
-	Attach(ctx context.Context, l control.Log) (control.Log, error)
-	// Drop deletes an orphan's data.
-	Drop(ctx context.Context, id batch.LogID) error
-	// LogState identifies a log and the version of its settings. It fails if the log does not exist.
-	LogState(ctx context.Context, name catalog.Name) (string, error)
-	// SampleLogs measures all logs for the history. The survey is nil unless there are many.
-	SampleLogs(ctx context.Context) ([]history.Log, *catalog.Survey)
-	// ConfirmCatalog ends the warning that the catalog was lost or rolled back.
-	ConfirmCatalog(ctx context.Context) error
-	RaiseFormat(ctx context.Context, version control.Format) (control.StatusFormat, error)
-	// ClaimTier makes the cluster the owner of its brokers' store for tiered logs.
-	ClaimTier(ctx context.Context, req control.TierClaimRequest) (control.TierClaim, error)
-	// PruneTier lists or removes the unused objects in that store.
-	PruneTier(ctx context.Context, req control.TierPruneRequest) (control.TierPrune, error)
-}
 
 type itemsOutput[T any] struct{ Body control.Items[T] }
 
@@ -181,7 +150,7 @@ func (a *API) drop(ctx context.Context, in *dropInput) (*struct{}, error) {
 	return nil, nil
 }
 
-func (a *API) registerFormat(c Cluster, op func(id, method, path, summary string) huma.Operation) {
+func (a *API) registerFormat(c *coordinator.Coordinator, op func(id, method, path, summary string) huma.Operation) {
 	raise := op("raise-format", http.MethodPost, control.FormatRaisePath, "Raise the format version, which closes the way back to releases without it")
 	registerResult(a, raise, func(ctx context.Context, in *payload[control.FormatRaiseRequest]) (control.StatusFormat, error) {
 		of(ctx).note("version", fmt.Sprint(in.Body.Version))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/history"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -45,7 +46,7 @@ func (a *API) RecordHistory(ctx context.Context) {
 	}
 }
 
-func (a *API) sample(ctx context.Context, cluster Cluster) (s *history.Sample, survey *catalog.Survey) {
+func (a *API) sample(ctx context.Context, cluster *coordinator.Coordinator) (s *history.Sample, survey *catalog.Survey) {
 	s = &history.Sample{}
 	var asking sync.WaitGroup // both may wait for a broker, and two waits would approach the interval
 	asking.Go(func() {

@@ -8,26 +8,9 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"margay.dev/controlplane/catalog"
-	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/wire/control"
 )
-
-// Mover changes which brokers hold and lead shards. Its methods correspond to those of
-// [control.Client].
-type Mover interface {
-	Moves(ctx context.Context) []control.MoveDocument
-	MoveShard(ctx context.Context, log catalog.Name, shard uint32, r control.MoveRequest) (control.MoveDocument, error)
-	CancelMove(ctx context.Context, log catalog.Name, shard uint32) error
-	PromoteShard(ctx context.Context, log catalog.Name, shard uint32, r control.PromoteRequest) (control.Promotion, error)
-	DrainNode(ctx context.Context, node string) error
-	DrainProgress(ctx context.Context, node string) (control.Drain, error)
-	CancelDrain(ctx context.Context, node string) error
-	RemoveNode(ctx context.Context, node string) error
-	// RemoveNodeWith also calls a function in the transaction of the removal.
-	RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx) string) error
-	Rebalance(ctx context.Context) error
-}
 
 // ShardInput is the path of a shard. It is exported so that it can be embedded in other inputs.
 type ShardInput struct {
@@ -63,7 +46,7 @@ func registerAction[In any](a *API, op huma.Operation, f func(context.Context, *
 	})
 }
 
-func (a *API) registerMoves(m Mover, op func(id, method, path, summary string) huma.Operation) {
+func (a *API) registerMoves(m *coordinator.Coordinator, op func(id, method, path, summary string) huma.Operation) {
 	const shard, node = namespacePath + "/logs/{name}/shards/{shard}", "/v1/nodes/{node}"
 	huma.Register(a.huma, op("list-moves", http.MethodGet, "/v1/moves", "List the running and pending moves"),
 		func(ctx context.Context, _ *struct{}) (*itemsOutput[control.MoveDocument], error) {

@@ -11,21 +11,10 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
-
-// Overview describes all logs and brokers at once, for dashboards.
-type Overview interface {
-	Traffic(ctx context.Context, span time.Duration) control.Traffic
-	FindShards(ctx context.Context, q catalog.Query) []control.ShardDocument
-	// PageOfShards describes a window of all shards, and counts them. The given ones precede the others.
-	PageOfShards(ctx context.Context, first []control.ShardDocument, w catalog.Window) (shards []control.ShardDocument, total int)
-	CountLogs(q catalog.Query) int
-	FindLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []control.LogSummary, total int)
-	// BrokerTraffic is like Traffic, for one broker.
-	BrokerTraffic(ctx context.Context, node string, span time.Duration) control.Traffic
-}
 
 // SearchInput selects a page of results by the name of their log.
 type SearchInput struct {
@@ -50,7 +39,7 @@ type trafficInput struct {
 	Node string `query:"node" maxLength:"400" doc:"Return the points of this broker, instead of the sums"`
 }
 
-func (a *API) registerOverview(o Overview) {
+func (a *API) registerOverview(o *coordinator.Coordinator) {
 	serve(a, route{
 		id: "get-caller", method: http.MethodGet, path: "/v1/caller", tag: "credentials", needs: anyToken(),
 		summary: "Describe the holder of the token",
@@ -68,11 +57,7 @@ func (a *API) registerOverview(o Overview) {
 		id: "get-traffic", method: http.MethodGet, path: "/v1/traffic", tag: "cluster",
 		summary: "Get recent throughput and publish latency. Rates are per second and latencies in seconds.",
 	}, func(ctx context.Context, in *trafficInput) (*payload[control.Traffic], error) {
-		span := time.Duration(in.Minutes) * time.Minute
-		if in.Node == "" {
-			return respond(o.Traffic(ctx, span), nil)
-		}
-		return respond(o.BrokerTraffic(ctx, in.Node, span), nil)
+		return respond(o.Traffic(ctx, in.Node, time.Duration(in.Minutes)*time.Minute), nil)
 	})
 }
 

@@ -11,13 +11,14 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/wire/control"
 )
 
 // removeNode removes a node together with the API keys of its data directory.
-func (a *API) removeNode(ctx context.Context, m Mover, node string) (out control.NodeRemoval, err error) {
+func (a *API) removeNode(ctx context.Context, m *coordinator.Coordinator, node string) (out control.NodeRemoval, err error) {
 	of(ctx).intent.Entry.Action = "remove-node" // both routes are the same action
 	keys := a.cfg.Tenancy
 	if keys == nil {

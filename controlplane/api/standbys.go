@@ -5,34 +5,20 @@ package api
 import (
 	"context"
 	"net/http"
-	"time"
 
+	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/wire/control"
 )
 
 // reportStandbyID is the id of the operation that standbys call every few seconds.
 const reportStandbyID = "report-standby"
 
-// primary is the part of [Cluster] that standbys follow and take over from.
-type primary interface {
-	CatalogHead(ctx context.Context) (control.CatalogHead, error)
-	CatalogHistory(ctx context.Context, version uint64, tag string) (control.CatalogHistory, error)
-	ReportStandby(ctx context.Context, name string, r control.StandbyReport) error
-	ForgetStandby(ctx context.Context, name string) error
-	Standbys(ctx context.Context, now time.Time) ([]control.Standby, error)
-	DescribeSite(status *control.Status, now time.Time)
-	ReadOnly(ctx context.Context) (control.ReadOnlyStatus, error)
-	SetReadOnly(ctx context.Context, newSite string) (control.ReadOnlyStatus, error)
-	HandOver(ctx context.Context, r control.HandoverRequest) (control.ReadOnlyStatus, error)
-	LiftReadOnly(ctx context.Context) error
-}
-
 type historyInput struct {
 	Version uint64 `query:"version" doc:"The version of an earlier head"`
 	Tag     string `query:"tag" maxLength:"100" doc:"Its tag. Without one, the result is never forked"`
 }
 
-func (a *API) registerStandbys(p primary) {
+func (a *API) registerStandbys(p *coordinator.Coordinator) {
 	const tag, one = "cluster", control.StandbysPath + "/{standby}"
 	serve(a, route{
 		id: "get-catalog-head", method: http.MethodGet, path: control.CatalogHeadPath, tag: tag, needs: orBackup(nil),
@@ -67,7 +53,7 @@ func (a *API) registerStandbys(p primary) {
 	})
 }
 
-func (a *API) registerReadOnly(p primary) {
+func (a *API) registerReadOnly(p *coordinator.Coordinator) {
 	const tag, path = "cluster", control.ReadOnlyPath
 	serve(a, route{
 		id: "get-read-only", method: http.MethodGet, path: path, tag: tag, needs: orBackup(nil),

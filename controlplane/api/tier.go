@@ -10,10 +10,11 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/wire/control"
 )
 
-func (a *API) registerTierPrune(c Cluster, op func(id, method, path, summary string) huma.Operation) {
+func (a *API) registerTierPrune(c *coordinator.Coordinator, op func(id, method, path, summary string) huma.Operation) {
 	prune := op("prune-tier", http.MethodPost, control.TierPrunePath, "List or remove the objects in the store that no stream uses")
 	registerResult(a, prune, func(ctx context.Context, in *payload[control.TierPruneRequest]) (control.TierPrune, error) {
 		req := of(ctx)
@@ -24,17 +25,11 @@ func (a *API) registerTierPrune(c Cluster, op func(id, method, path, summary str
 	})
 }
 
-// streamRecoverer is the part of [Cluster] that brings streams back from its brokers' store.
-type streamRecoverer interface {
-	StoredStreams(ctx context.Context, attempt string) (control.StoredStreams, error)
-	RecoverStream(ctx context.Context, req control.RecoverRequest) (control.Recovery, error)
-}
-
 type storedStreamsInput struct {
 	Attempt string `query:"attempt" maxLength:"64" doc:"That of a pending response"`
 }
 
-func (a *API) registerRecovery(r streamRecoverer, op func(id, method, path, summary string) huma.Operation) {
+func (a *API) registerRecovery(r *coordinator.Coordinator, op func(id, method, path, summary string) huma.Operation) {
 	registerResult(a, op("list-stored-streams", http.MethodGet, control.TierStreamsPath, "List the streams in the store"),
 		func(ctx context.Context, in *storedStreamsInput) (control.StoredStreams, error) {
 			return r.StoredStreams(ctx, in.Attempt)

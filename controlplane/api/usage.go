@@ -19,13 +19,6 @@ import (
 // maxIncomplete bounds the logs that a page of consumers names as incomplete.
 const maxIncomplete = 100
 
-// measurer is the part of [Cluster] that asks the brokers for the usage of their logs.
-type measurer interface {
-	MeasureLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []control.LogSummary, total int)
-	MeasureConsumers(ctx context.Context, q catalog.Query) (all []control.ConsumerLag, incomplete []string)
-	MeasureQuota(ctx context.Context, target catalog.Name) control.QuotaUsage
-}
-
 // PrefixInput selects logs by the start of their full names.
 type PrefixInput struct {
 	Prefix string `query:"prefix" maxLength:"400" doc:"Start of the log's full name, such as acme/prod/"`
@@ -45,9 +38,6 @@ type findConsumersInput struct {
 
 func (a *API) registerUsage() {
 	m := a.cfg.Cluster
-	if m == nil {
-		return
-	}
 	serve(a, route{
 		id: "find-consumers", method: http.MethodGet, path: "/v1/consumers", tag: "usage", needs: anyToken(),
 		summary: "Measure the lag of groups and durable subscriptions. " +

@@ -18,13 +18,8 @@ import (
 // reportDelay is the time by which every live broker has reported its counters.
 const reportDelay = 2 * time.Second
 
-// Traffic returns the load during the latest span.
-func (c *Coordinator) Traffic(ctx context.Context, span time.Duration) control.Traffic {
-	return c.BrokerTraffic(ctx, "", span)
-}
-
-// BrokerTraffic is like [Coordinator.Traffic] with the points of one broker, unless node is empty.
-func (c *Coordinator) BrokerTraffic(ctx context.Context, node string, span time.Duration) control.Traffic {
+// Traffic returns the load during the latest span: of one broker, or the sums if node is empty.
+func (c *Coordinator) Traffic(ctx context.Context, node string, span time.Duration) control.Traffic {
 	nodes := []control.NodeLoad{}
 	c.withClusterState(ctx, func(s *clusterState) {
 		for _, name := range slices.Sorted(maps.Keys(s.live)) {
