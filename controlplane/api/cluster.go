@@ -161,10 +161,6 @@ func (a *API) registerFormat(c *coordinator.Coordinator, op func(id, method, pat
 // maxWarnings bounds [control.Status.Warnings].
 const maxWarnings = 100
 
-type statusOutput struct {
-	Body control.Status
-}
-
 func (a *API) registerStatus() {
 	if a.cfg.Status == nil {
 		return
@@ -174,7 +170,7 @@ func (a *API) registerStatus() {
 		Summary: "Get the health of the node or cluster",
 		Description: "Returns a verdict with its reasons, resource usage and cumulative counters. Also read warnings, which leave the " +
 			"verdict alone: a dead control plane instance has the warning instance_down, and the state down in instances.",
-	}), func(ctx context.Context, _ *struct{}) (*statusOutput, error) {
+	}), func(ctx context.Context, _ *struct{}) (*payload[control.Status], error) {
 		status := a.cfg.Status()
 		if a.cfg.Tenancy != nil {
 			warnings := slices.Concat(status.Warnings, a.cfg.Tenancy.ExpiryWarnings(), a.schemaWarnings(ctx))
@@ -183,7 +179,7 @@ func (a *API) registerStatus() {
 		if a.cfg.Cluster != nil {
 			a.cfg.Cluster.DescribeSite(&status, a.cfg.Wall())
 		}
-		return &statusOutput{Body: status}, nil
+		return &payload[control.Status]{Body: status}, nil
 	})
 }
 
@@ -219,8 +215,6 @@ func (a *API) registerCA() {
 	}, (*rotation.Service).Finish)
 }
 
-type exportOutput struct{ Body control.CatalogExport }
-
 func (a *API) registerExport() {
 	if a.cfg.Export == nil {
 		return
@@ -228,7 +222,7 @@ func (a *API) registerExport() {
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "export-catalog", Method: http.MethodGet, Path: control.CatalogPath,
 		Summary: "Export the catalog for a backup", Tags: []string{"cluster"}, Metadata: orBackup(nil),
-	}), func(ctx context.Context, _ *struct{}) (*exportOutput, error) {
+	}), func(ctx context.Context, _ *struct{}) (*payload[control.CatalogExport], error) {
 		claims := claimsOf(ctx)
 		if !claims.Allows(token.Backup, control.BackupResource) {
 			return nil, a.fail(ctx,
@@ -242,7 +236,7 @@ func (a *API) registerExport() {
 			a.cfg.Tenancy.Record(of(ctx).intent.Entry)
 		}
 		a.cfg.Logger.Info("catalog exported", "subject", claims.Subject, "peer", of(ctx).address)
-		return &exportOutput{e}, nil
+		return &payload[control.CatalogExport]{e}, nil
 	})
 }
 

@@ -33,15 +33,9 @@ type KafkaGroups interface {
 	Close()
 }
 
-// KafkaNamespaceInput is the path of a namespace's Kafka groups.
-type KafkaNamespaceInput struct {
-	Tenant    string `path:"tenant" doc:"Tenant" example:"default"`
-	Namespace string `path:"namespace" doc:"Namespace" example:"default"`
-}
-
 // KafkaGroupInput is the path of a Kafka group.
 type KafkaGroupInput struct {
-	KafkaNamespaceInput
+	NamespaceInput
 	Group string `path:"group" doc:"The group.id of Kafka clients" example:"billing"`
 }
 

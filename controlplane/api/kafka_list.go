@@ -29,7 +29,7 @@ type KafkaGroupPager interface {
 }
 
 type kafkaGroupsInput struct {
-	KafkaNamespaceInput
+	NamespaceInput
 	PageInput
 	Log string `query:"log" maxLength:"400" doc:"Return only the groups that use this log of the namespace, with their offsets and lag in it"`
 }

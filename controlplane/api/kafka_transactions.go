@@ -26,14 +26,9 @@ type KafkaTransactions interface {
 	AbortTransaction(ctx context.Context, tenant, namespace, id string) error
 }
 
-type kafkaTransactionsInput struct {
-	KafkaNamespaceInput
-	PageInput
-}
-
 // kafkaAbortInput has the id in its body, because a browser would resolve an id such as ".." in a path.
 type kafkaAbortInput struct {
-	KafkaNamespaceInput
+	NamespaceInput
 	Body control.KafkaAbort
 }
 
@@ -60,7 +55,7 @@ func (k kafkaRoutes) registerTransactions() {
 		})
 	huma.Register(k.huma, op("list-kafka-transactions", http.MethodGet, namespacePath+path,
 		"List the unfinished Kafka transactions with their age", onLog(transactionActions()...)),
-		func(ctx context.Context, in *kafkaTransactionsInput) (*payload[control.KafkaTransactionPage], error) {
+		func(ctx context.Context, in *listInput) (*payload[control.KafkaTransactionPage], error) {
 			return k.listTransactions(ctx, in.PageInput, func(tenant, namespace string) bool {
 				return tenant == in.Tenant && namespace == in.Namespace
 			})

@@ -15,14 +15,6 @@ import (
 
 const logLevelPath = "/v1/debug/log-level"
 
-type logLevelInput struct {
-	Body control.LogLevelDocument
-}
-
-type logLevelOutput struct {
-	Body control.LogLevelDocument
-}
-
 func (a *API) registerLogLevel() {
 	if a.cfg.Level == nil {
 		return
@@ -38,11 +30,11 @@ func (a *API) registerLogLevel() {
 	}), a.setLogLevel)
 }
 
-func (a *API) getLogLevel(context.Context, *struct{}) (*logLevelOutput, error) {
-	return &logLevelOutput{Body: control.LogLevelDocument{Level: control.LogLevel(a.cfg.Level.Level()).String()}}, nil
+func (a *API) getLogLevel(context.Context, *struct{}) (*payload[control.LogLevelDocument], error) {
+	return &payload[control.LogLevelDocument]{Body: control.LogLevelDocument{Level: control.LogLevel(a.cfg.Level.Level()).String()}}, nil
 }
 
-func (a *API) setLogLevel(ctx context.Context, in *logLevelInput) (*logLevelOutput, error) {
+func (a *API) setLogLevel(ctx context.Context, in *payload[control.LogLevelDocument]) (*payload[control.LogLevelDocument], error) {
 	var level control.LogLevel
 	if err := level.UnmarshalText([]byte(in.Body.Level)); err != nil {
 		return nil, a.fail(ctx, code.New(code.BadRequest, "level %w", err))
@@ -53,5 +45,5 @@ func (a *API) setLogLevel(ctx context.Context, in *logLevelInput) (*logLevelOutp
 		a.cfg.Logger.Log(ctx, max(old, slog.Level(level), slog.LevelInfo), "log level changed",
 			"request", requestID(ctx), "from", control.LogLevel(old).String(), "to", level.String(), "subject", claimsOf(ctx).Subject)
 	}
-	return &logLevelOutput{Body: in.Body}, nil
+	return &payload[control.LogLevelDocument]{Body: in.Body}, nil
 }

@@ -42,23 +42,16 @@ type createInput[Spec any] struct {
 	Body Spec
 }
 
-type setInput[Spec any] struct {
-	LogInput
-	Precondition
-	NoneMatch
-	Body Spec
-}
-
 type listInput struct {
 	NamespaceInput
 	PageInput
 }
 
-type updateInput[Patch any] struct {
+type updateInput[T any] struct {
 	LogInput
 	Precondition
 	NoneMatch
-	Body Patch
+	Body T
 }
 
 type conditionalInput struct {
@@ -82,10 +75,6 @@ type createOutput[Doc any] struct {
 	ETag     string `header:"ETag" doc:"Identifies this version"`
 	Location string `header:"Location" doc:"Path of the resource"`
 	Body     Doc
-}
-
-type listOutput[List any] struct {
-	Body List
 }
 
 // collection is the logs of one preset, with the types that its documents have.
@@ -187,7 +176,7 @@ func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *crea
 	return &createOutput[Doc]{ETag: control.ETag(l.Version), Location: namespace + "/" + k.preset + "s/" + l.Name, Body: k.show(&l)}, nil
 }
 
-func (k collection[Spec, Patch, Doc, List]) set(ctx context.Context, in *setInput[Spec]) (*logOutput[Doc], error) {
+func (k collection[Spec, Patch, Doc, List]) set(ctx context.Context, in *updateInput[Spec]) (*logOutput[Doc], error) {
 	spec := k.spec(in.Body)
 	if control.StoredName(spec.Name) != in.Name {
 		return nil, k.api.fail(ctx, code.New(code.BadRequest, "the body names %.100q, and the path %q", spec.Name, in.Name))
@@ -218,7 +207,7 @@ func (k collection[Spec, Patch, Doc, List]) get(ctx context.Context, in *conditi
 }
 
 // listLogs skips the logs that the token may not manage.
-func (k collection[Spec, Patch, Doc, List]) listLogs(ctx context.Context, in *listInput) (*listOutput[List], error) {
+func (k collection[Spec, Patch, Doc, List]) listLogs(ctx context.Context, in *listInput) (*payload[List], error) {
 	after, err := parseCursor(in.Cursor)
 	if err != nil {
 		return nil, k.api.fail(ctx, err)
@@ -242,7 +231,7 @@ func (k collection[Spec, Patch, Doc, List]) listLogs(ctx context.Context, in *li
 	for i := range page {
 		items[i] = k.show(&page[i])
 	}
-	return &listOutput[List]{Body: k.list(items, next)}, nil
+	return &payload[List]{Body: k.list(items, next)}, nil
 }
 
 func (k collection[Spec, Patch, Doc, List]) update(ctx context.Context, in *updateInput[Patch]) (*logOutput[Doc], error) {
