@@ -229,10 +229,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		Store: in.store, Issuer: in.issuer, Logs: c.Logs(), Wall: in.cfg.Wall, Logger: in.cfg.Logger, AwaitBrokers: c.AwaitApplied,
 		BrokerTime: c.BrokerTime, Node: in.cfg.Name,
 	}
-	routes, rest, err := in.routes(ctx, c)
-	if err != nil {
-		return err
-	}
+	routes, rest := in.routes(ctx, c)
 	if in.db != nil {
 		tasks.Go(func() { in.db.Follow(ctx, in.store) })
 	}

@@ -149,20 +149,17 @@ func (in *instance) serve(ctx context.Context) error {
 	return nil
 }
 
-func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*http.ServeMux, *api.API, error) {
+func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*http.ServeMux, *api.API) {
 	status := func() control.Status {
 		s := c.Status(ctx, in.front.check(), in.certificateCheck())
 		s.Node, s.Version = in.cfg.Name, in.cfg.Version
 		return s
 	}
-	rest, err := api.New(api.Config{
+	rest := api.New(api.Config{
 		Tenancy: in.tenancy, Export: in.export, DataPlane: in.cfg.DataPlane, Invitations: in.invitations(c), Members: in.addresses,
 		Logs: c.Logs(), Cluster: c, Issuer: in.issuer, Wall: in.cfg.Wall, Logger: in.cfg.Logger, Level: in.cfg.Level, Status: status,
 		Rotation: in.rotations(c), CA: in.rotatedCA, Gateways: in.cfg.Gateways, Identity: in.store.Identity,
 	})
-	if err != nil {
-		return nil, nil, err
-	}
 	if in.replica != nil {
 		in.front.join.Store(new(rest.JoinHandler()))
 	}
@@ -189,7 +186,7 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 		w.Header().Set("WWW-Authenticate", `Bearer realm="margay"`)
 		coordinator.WriteProblem(w, code.New(code.Unauthenticated, "a metrics key or an operator's token is required"))
 	})
-	return mux, rest, nil
+	return mux, rest
 }
 
 func (in *instance) certificateCheck() control.StatusCheck {

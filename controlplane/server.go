@@ -152,12 +152,12 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.brokers, s.logs.Grow = cluster, cluster.Grow
 	cluster.LocalStoreJobs = s.cfg.StoreJobs
 	cluster.LocalTier, s.logs.CheckTier = s.cfg.Tier, cluster.CheckTier
-	s.handler, err = api.New(api.Config{
+	s.handler = api.New(api.Config{
 		Tenancy: s.tenancy, Export: s.export, DataPlane: s.cfg.DataPlane,
 		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,
 		Cluster: cluster, Invitations: s.invitations(), Identity: s.store.Identity,
 	})
-	return err
+	return nil
 }
 
 // report stands in for the heartbeat of the broker in the same process.

@@ -10,6 +10,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -96,7 +97,7 @@ type API struct {
 }
 
 // New makes the API.
-func New(cfg Config) (*API, error) {
+func New(cfg Config) *API {
 	a := &API{cfg: cfg, logins: newLimiter(), refusals: newLimiter(), refreshes: newPacedRefreshes(), router: chi.NewMux()}
 	a.router.NotFound(a.notFound)
 	a.router.MethodNotAllowed(a.methodNotAllowed)
@@ -119,7 +120,7 @@ func New(cfg Config) (*API, error) {
 	delete(a.huma.OpenAPI().Components.Schemas.Map(), "ErrorModel")
 	a.registerDocuments()
 	a.served = a.surround(a.router)
-	return a, nil
+	return a
 }
 
 // ServeHTTP serves one request.
@@ -139,16 +140,22 @@ func (a *API) config() huma.Config {
 	return cfg
 }
 
-// operation fills in what all operations share. Unless it declares a [permission] or is [open], an
-// operation is for operators only.
-func (a *API) operation(op huma.Operation) huma.Operation {
+// register adds an operation with the settings that all share, and converts its handler's errors to
+// problem documents. Unless it declares a [permission] or is [open], an operation is for operators only.
+func register[In, Out any](a *API, op huma.Operation, handler func(context.Context, *In) (*Out, error)) {
 	problem := a.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[control.ProblemDocument](), true, "")
 	op.Responses = map[string]*huma.Response{"default": {
 		Description: "A problem document (RFC 9457) with a stable code",
 		Content:     map[string]*huma.MediaType{control.ProblemType: {Schema: problem}},
 	}}
 	op.MaxBodyBytes = cmp.Or(op.MaxBodyBytes, maxBody)
-	return op
+	huma.Register(a.huma, op, func(ctx context.Context, in *In) (*Out, error) {
+		out, err := handler(ctx, in)
+		if _, converted := errors.AsType[*failure](err); err != nil && !converted {
+			return nil, a.fail(ctx, err)
+		}
+		return out, err
+	})
 }
 
 // Methods returns the methods that the API serves at an escaped path.

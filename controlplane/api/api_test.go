@@ -72,13 +72,10 @@ func newLab(t *testing.T) *lab {
 		t.Fatal(err)
 	}
 	l.level.Set(slog.LevelDebug)
-	l.api, err = New(Config{
+	l.api = New(Config{
 		Logs: &logs.Service{Store: s, Leader: "n1", Wall: wall}, Issuer: issuer, Wall: wall,
 		Logger: slog.New(slog.NewJSONHandler(&l.log, &slog.HandlerOptions{Level: &l.level})), Level: &l.level,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	l.key, l.owner = l.login("owner", token.FullGrant())
 	return l
 }

@@ -122,7 +122,7 @@ func (a *API) registerAudit() {
 	list := func(ctx context.Context, in *auditInput) (*payload[control.Page[control.AuditEntry]], error) {
 		cursor, err := strconv.ParseUint(cmp.Or(in.Cursor, "0"), 10, 64)
 		if err != nil {
-			return nil, code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
+			return nil, errInvalidCursor()
 		}
 		filter := control.AuditFilter{After: in.After, Since: in.Since, Actor: in.Actor, Action: in.Action, Log: in.Log}
 		if in.Order == "newest" {

@@ -43,14 +43,14 @@ func (a *API) registerCluster() {
 		return
 	}
 	op := func(id, method, path, summary string) huma.Operation {
-		return a.operation(huma.Operation{
+		return huma.Operation{
 			OperationID: id, Method: method, Path: path, Summary: summary, Tags: []string{"cluster"},
 			Description: procedureOf(id),
-		})
+		}
 	}
 	nodes := op("list-nodes", http.MethodGet, "/v1/nodes", "List the brokers")
 	nodes.Metadata = orBackup(nil)
-	huma.Register(a.huma, nodes, func(ctx context.Context, _ *struct{}) (*itemsOutput[control.NodeDocument], error) {
+	register(a, nodes, func(ctx context.Context, _ *struct{}) (*itemsOutput[control.NodeDocument], error) {
 		return items(c.Nodes(ctx)), nil
 	})
 	node := op("get-node", http.MethodGet, "/v1/nodes/{node}", "Get a broker")
@@ -58,7 +58,7 @@ func (a *API) registerCluster() {
 	registerResult(a, node, a.getNode)
 	seeds := op("list-seeds", http.MethodGet, "/v1/seeds", "List the addresses at which clients connect to a cluster")
 	seeds.Metadata = anyToken() // brokers give the same list to every client
-	huma.Register(a.huma, seeds, func(ctx context.Context, _ *struct{}) (*itemsOutput[string], error) {
+	register(a, seeds, func(ctx context.Context, _ *struct{}) (*itemsOutput[string], error) {
 		var addresses []string
 		for _, n := range c.Addresses(ctx) {
 			if n.PeerAddress != "" { // a single node has no successor to look for
@@ -67,16 +67,16 @@ func (a *API) registerCluster() {
 		}
 		return items(addresses), nil
 	})
-	huma.Register(a.huma, op("list-events", http.MethodGet, "/v1/events", "List the latest 1,000 events, oldest first"),
+	register(a, op("list-events", http.MethodGet, "/v1/events", "List the latest 1,000 events, oldest first"),
 		func(ctx context.Context, in *eventsInput) (*itemsOutput[control.Event], error) {
 			return items(c.Events(ctx, in.After)), nil
 		})
-	huma.Register(a.huma, op("list-orphans", http.MethodGet, "/v1/orphans", "List logs that are on disk but not in the catalog"),
+	register(a, op("list-orphans", http.MethodGet, "/v1/orphans", "List logs that are on disk but not in the catalog"),
 		func(ctx context.Context, _ *struct{}) (*itemsOutput[control.Orphan], error) {
 			return items(c.Orphans(ctx)), nil
 		})
-	huma.Register(a.huma, op("attach-orphan", http.MethodPost, "/v1/orphans/{id}/attach", "Add an orphaned log to the catalog"), a.attach)
-	huma.Register(a.huma, op("drop-orphan", http.MethodDelete, "/v1/orphans/{id}", "Delete the data of an orphaned log"), a.drop)
+	register(a, op("attach-orphan", http.MethodPost, "/v1/orphans/{id}/attach", "Add an orphaned log to the catalog"), a.attach)
+	register(a, op("drop-orphan", http.MethodDelete, "/v1/orphans/{id}", "Delete the data of an orphaned log"), a.drop)
 	confirm := op("confirm-catalog", http.MethodPost, control.CatalogPath+"/confirm", "End the warning that the catalog was lost or rolled back")
 	registerAction(a, confirm, func(ctx context.Context, _ *struct{}) error { return c.ConfirmCatalog(ctx) })
 	claim := op("claim-tier", http.MethodPost, control.TierClaimPath, "Make the cluster the owner of the store for tiered streams")
@@ -93,12 +93,9 @@ func (a *API) registerCluster() {
 
 	shards := op("list-shards", http.MethodGet, namespacePath+"/logs/{name}/shards", "List the shards of a stream, cache or queue")
 	shards.Metadata = orBackup(onLog(token.Manage))
-	huma.Register(a.huma, shards, func(ctx context.Context, in *LogInput) (*itemsOutput[control.ShardDocument], error) {
+	register(a, shards, func(ctx context.Context, in *LogInput) (*itemsOutput[control.ShardDocument], error) {
 		all, err := c.Shards(ctx, in.key())
-		if err != nil {
-			return nil, a.fail(ctx, err)
-		}
-		return items(all), nil
+		return items(all), err
 	})
 }
 
@@ -134,7 +131,7 @@ func (a *API) attach(ctx context.Context, in *attachInput) (*logOutput[control.L
 		l, err = a.cfg.Cluster.Attach(ctx, l)
 	}
 	if err != nil {
-		return nil, a.fail(ctx, err)
+		return nil, err
 	}
 	return &logOutput[control.LogDocument]{ETag: control.ETag(l.Version), Body: control.NewLogDocument(&l)}, nil
 }
@@ -142,12 +139,9 @@ func (a *API) attach(ctx context.Context, in *attachInput) (*logOutput[control.L
 func (a *API) drop(ctx context.Context, in *dropInput) (*struct{}, error) {
 	id, err := batch.ParseLogID(in.ID)
 	if err != nil {
-		return nil, a.fail(ctx, code.New(code.BadRequest, "%w", err))
+		return nil, code.New(code.BadRequest, "%w", err)
 	}
-	if err := a.cfg.Cluster.Drop(ctx, id); err != nil {
-		return nil, a.fail(ctx, err)
-	}
-	return nil, nil
+	return nil, a.cfg.Cluster.Drop(ctx, id)
 }
 
 func (a *API) registerFormat(c *coordinator.Coordinator, op func(id, method, path, summary string) huma.Operation) {
@@ -165,12 +159,12 @@ func (a *API) registerStatus() {
 	if a.cfg.Status == nil {
 		return
 	}
-	huma.Register(a.huma, a.operation(huma.Operation{
+	register(a, huma.Operation{
 		OperationID: "get-status", Method: http.MethodGet, Path: control.StatusPath, Tags: []string{"node"},
 		Summary: "Get the health of the node or cluster",
 		Description: "Returns a verdict with its reasons, resource usage and cumulative counters. Also read warnings, which leave the " +
 			"verdict alone: a dead control plane instance has the warning instance_down, and the state down in instances.",
-	}), func(ctx context.Context, _ *struct{}) (*payload[control.Status], error) {
+	}, func(ctx context.Context, _ *struct{}) (*payload[control.Status], error) {
 		status := a.cfg.Status()
 		if a.cfg.Tenancy != nil {
 			warnings := slices.Concat(status.Warnings, a.cfg.Tenancy.ExpiryWarnings(), a.schemaWarnings(ctx))
@@ -219,18 +213,17 @@ func (a *API) registerExport() {
 	if a.cfg.Export == nil {
 		return
 	}
-	huma.Register(a.huma, a.operation(huma.Operation{
+	register(a, huma.Operation{
 		OperationID: "export-catalog", Method: http.MethodGet, Path: control.CatalogPath,
 		Summary: "Export the catalog for a backup", Tags: []string{"cluster"}, Metadata: orBackup(nil),
-	}), func(ctx context.Context, _ *struct{}) (*payload[control.CatalogExport], error) {
+	}, func(ctx context.Context, _ *struct{}) (*payload[control.CatalogExport], error) {
 		claims := claimsOf(ctx)
 		if !claims.Allows(token.Backup, control.BackupResource) {
-			return nil, a.fail(ctx,
-				code.New(code.PermissionDenied, "a backup requires the grant backup, or all permissions on the cluster"))
+			return nil, code.New(code.PermissionDenied, "a backup requires the grant backup, or all permissions on the cluster")
 		}
 		e, err := a.cfg.Export(ctx)
 		if err != nil {
-			return nil, a.fail(ctx, err)
+			return nil, err
 		}
 		if a.cfg.Tenancy != nil { // the only successful read that is audited
 			a.cfg.Tenancy.Record(of(ctx).intent.Entry)
@@ -242,10 +235,10 @@ func (a *API) registerExport() {
 
 // registerIdentity serves an open route, so that a caller can ask before it sends a key to an address.
 func (a *API) registerIdentity() {
-	huma.Register(a.huma, a.operation(huma.Operation{
+	register(a, huma.Operation{
 		OperationID: "get-identity", Method: http.MethodGet, Path: control.IdentityPath, Security: open(), Tags: []string{"cluster"},
 		Summary: "Get what tells this cluster from others, and from its restored or promoted copies",
-	}), func(context.Context, *struct{}) (*payload[control.ClusterIdentity], error) {
+	}, func(context.Context, *struct{}) (*payload[control.ClusterIdentity], error) {
 		return respond(a.cfg.Identity(), nil)
 	})
 }

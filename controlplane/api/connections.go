@@ -61,20 +61,20 @@ type connectionsOutput = payload[control.ConnectionPage]
 func (d dataRoutes) registerConnections() {
 	const all, ofTenant = "/v1/connections", "/v1/tenants/{tenant}/connections"
 	op := func(id, method, path, summary string, permission map[string]any) huma.Operation {
-		return d.operation(huma.Operation{
+		return huma.Operation{
 			OperationID: id, Method: method, Path: path, Summary: summary, Tags: []string{"connections"}, Metadata: permission,
-		})
+		}
 	}
-	huma.Register(d.huma, op("list-connections", http.MethodGet, all, "List the client connections of all tenants", nil),
+	register(d.API, op("list-connections", http.MethodGet, all, "List the client connections of all tenants", nil),
 		func(ctx context.Context, in *ConnectionsInput) (*connectionsOutput, error) {
 			return d.listConnections(ctx, &tenantConnectionsInput{ConnectionsInput: *in})
 		})
-	huma.Register(d.huma, op("close-connection", http.MethodDelete, all+"/{id}", "Close a client connection", nil),
+	register(d.API, op("close-connection", http.MethodDelete, all+"/{id}", "Close a client connection", nil),
 		func(ctx context.Context, in *ConnectionInput) (*struct{}, error) {
 			return d.closeConnection(ctx, &tenantConnectionInput{ConnectionInput: *in})
 		})
-	huma.Register(d.huma, op("list-tenant-connections", http.MethodGet, ofTenant, "List a tenant's client connections", onTenant()), d.listConnections)
-	huma.Register(d.huma, op("close-tenant-connection", http.MethodDelete, ofTenant+"/{id}", "Close a tenant's client connection", onTenant()), d.closeConnection)
+	register(d.API, op("list-tenant-connections", http.MethodGet, ofTenant, "List a tenant's client connections", onTenant()), d.listConnections)
+	register(d.API, op("close-tenant-connection", http.MethodDelete, ofTenant+"/{id}", "Close a tenant's client connection", onTenant()), d.closeConnection)
 }
 
 func operatorGrant() token.Grant {

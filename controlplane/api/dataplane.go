@@ -169,11 +169,11 @@ func (l openLog) group(name string) *client.Group { return l.queue().Group(name)
 // registerOnLog registers an operation on the groups or cursors of the log in its path.
 func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation, handle func(context.Context, openLog, *In) (*Out, error)) {
 	someKeys := permissionOf(&op).someKeys
-	huma.Register(d.huma, d.operation(withIdempotencyKey(op)), func(ctx context.Context, in *In) (out *Out, err error) {
+	register(d.API, withIdempotencyKey(op), func(ctx context.Context, in *In) (out *Out, err error) {
 		name := P(in).key()
 		state, err := d.cfg.Cluster.LogState(ctx, name)
 		if err != nil {
-			return nil, d.fail(ctx, err)
+			return nil, err
 		}
 		if !of(ctx).mayShareConnections() {
 			state = ""
@@ -219,20 +219,20 @@ type compactInput struct {
 func (d dataRoutes) registerCompaction() {
 	op := logOperation("compact", token.Manage)("compact-log", http.MethodPost, "", "Erase the deleted data of a cache or a queue from the disks")
 	op.Description = "Returns the progress within a few seconds. While the state is running or waiting, repeat the request with its id."
-	huma.Register(d.huma, d.operation(op), d.compact)
+	register(d.API, op, d.compact)
 }
 
 func (d dataRoutes) compact(ctx context.Context, in *compactInput) (*payload[control.Compaction], error) {
 	name := in.key()
 	if _, err := d.cfg.Cluster.LogState(ctx, name); err != nil { // the log must exist
-		return nil, d.fail(ctx, err)
+		return nil, err
 	}
 	id := max(rand.Uint64(), 1)
 	if in.Body != nil && in.Body.ID != "" {
 		var err error
 		id, err = strconv.ParseUint(in.Body.ID, 16, 64)
 		if err != nil || id == 0 {
-			return nil, d.fail(ctx, code.New(code.BadRequest, "id %.40q is not that of a compaction: leave it out to begin one", in.Body.ID))
+			return nil, code.New(code.BadRequest, "id %.40q is not that of a compaction: leave it out to begin one", in.Body.ID)
 		}
 	}
 	log := control.FullName(name.Tenant, name.Namespace, name.Name)

@@ -53,20 +53,20 @@ func (k kafkaRoutes) register() {
 		if method == http.MethodGet {
 			needs = onLog(token.Subscribe, token.Manage)
 		}
-		return k.operation(huma.Operation{
+		return huma.Operation{
 			OperationID: id, Method: method, Path: namespacePath + "/kafka-groups" + suffix, Summary: summary,
 			Tags: []string{"kafka-groups"}, Metadata: needs,
-		})
+		}
 	}
-	huma.Register(k.huma, op("list-kafka-groups", http.MethodGet, "", "List the Kafka groups with their members and lag"), k.list)
-	huma.Register(k.huma, op("get-kafka-group", http.MethodGet, "/{group}", "Get a Kafka group with its members and lag"),
+	register(k.API, op("list-kafka-groups", http.MethodGet, "", "List the Kafka groups with their members and lag"), k.list)
+	register(k.API, op("get-kafka-group", http.MethodGet, "/{group}", "Get a Kafka group with its members and lag"),
 		func(ctx context.Context, in *KafkaGroupInput) (*payload[control.KafkaGroup], error) {
 			return k.onGroup(ctx, in, func(ctx context.Context, groups KafkaGroups) (control.KafkaGroup, error) {
 				return groups.Group(ctx, in.Tenant, in.Namespace, in.Group)
 			})
 		})
-	huma.Register(k.huma, op("reset-kafka-group", http.MethodPost, "/{group}/reset", "Move the offsets of a Kafka group without members"), k.reset)
-	huma.Register(k.huma, op("delete-kafka-group", http.MethodDelete, "/{group}", "Delete a Kafka group without members, and its offsets"),
+	register(k.API, op("reset-kafka-group", http.MethodPost, "/{group}/reset", "Move the offsets of a Kafka group without members"), k.reset)
+	register(k.API, op("delete-kafka-group", http.MethodDelete, "/{group}", "Delete a Kafka group without members, and its offsets"),
 		func(ctx context.Context, in *KafkaGroupInput) (*struct{}, error) {
 			_, err := k.onGroup(ctx, in, func(ctx context.Context, groups KafkaGroups) (control.KafkaGroup, error) {
 				return control.KafkaGroup{}, groups.Delete(ctx, in.Tenant, in.Namespace, in.Group, mayChangeOffsets(ctx))
@@ -95,7 +95,7 @@ func (k kafkaRoutes) reset(ctx context.Context, in *kafkaResetInput) (*payload[c
 		return k.onGroup(ctx, &in.KafkaGroupInput, reset)
 	}
 	if err := k.prepareNewGroup(ctx, log, in.Body.DryRun); err != nil {
-		return nil, k.fail(ctx, err)
+		return nil, err
 	}
 	return k.visibleResult(ctx, reset)
 }
@@ -221,7 +221,7 @@ func mayChangeOffsets(ctx context.Context) func(log string) error {
 // onGroup runs an operation on one group, and returns what the caller may see of its result.
 func (k kafkaRoutes) onGroup(ctx context.Context, in *KafkaGroupInput, f func(context.Context, KafkaGroups) (control.KafkaGroup, error)) (*payload[control.KafkaGroup], error) {
 	if !k.inUse(ctx) {
-		return nil, k.fail(ctx, code.New(code.NotFound, "there is no Kafka group %.255q in %s/%s", in.Group, in.Tenant, in.Namespace))
+		return nil, code.New(code.NotFound, "there is no Kafka group %.255q in %s/%s", in.Group, in.Tenant, in.Namespace)
 	}
 	return k.visibleResult(ctx, f)
 }

@@ -46,7 +46,7 @@ func (k kafkaRoutes) list(ctx context.Context, in *kafkaGroupsInput) (*payload[c
 	var err error
 	out.Body, err = kafkaListing{complete: true}.page(in.PageInput)
 	if err != nil {
-		return nil, k.fail(ctx, err)
+		return nil, err
 	}
 	if !k.inUse(ctx) {
 		return out, nil

@@ -41,11 +41,11 @@ func transactionActions() []token.Action {
 func (k kafkaRoutes) registerTransactions() {
 	const path = "/kafka-transactions"
 	op := func(id, method, path, summary string, permission map[string]any) huma.Operation {
-		return k.operation(huma.Operation{
+		return huma.Operation{
 			OperationID: id, Method: method, Path: path, Summary: summary, Tags: []string{"kafka-transactions"}, Metadata: permission,
-		})
+		}
 	}
-	huma.Register(k.huma, op("find-kafka-transactions", http.MethodGet, "/v1"+path,
+	register(k.API, op("find-kafka-transactions", http.MethodGet, "/v1"+path,
 		"List the unfinished Kafka transactions of all namespaces that the token may produce in", anyToken()),
 		func(ctx context.Context, in *PageInput) (*payload[control.KafkaTransactionPage], error) {
 			claims := claimsOf(ctx)
@@ -53,14 +53,14 @@ func (k kafkaRoutes) registerTransactions() {
 				return narrow.AllowsSomeWholeLog(claims, tenant, namespace, transactionActions()...)
 			})
 		})
-	huma.Register(k.huma, op("list-kafka-transactions", http.MethodGet, namespacePath+path,
+	register(k.API, op("list-kafka-transactions", http.MethodGet, namespacePath+path,
 		"List the unfinished Kafka transactions with their age", onLog(transactionActions()...)),
 		func(ctx context.Context, in *listInput) (*payload[control.KafkaTransactionPage], error) {
 			return k.listTransactions(ctx, in.PageInput, func(tenant, namespace string) bool {
 				return tenant == in.Tenant && namespace == in.Namespace
 			})
 		})
-	huma.Register(k.huma, op("abort-kafka-transaction", http.MethodPost, namespacePath+path+"/abort",
+	register(k.API, op("abort-kafka-transaction", http.MethodPost, namespacePath+path+"/abort",
 		"Abort an open Kafka transaction, and fence its producer", onLog(transactionActions()...)), k.abortTransaction)
 }
 
@@ -85,7 +85,7 @@ func (k kafkaRoutes) listTransactions(ctx context.Context, in PageInput, match f
 	all, complete := k.transactions(ctx, match)
 	page, err := pageOf(all, in, transactionKey)
 	if err != nil {
-		return nil, k.fail(ctx, err)
+		return nil, err
 	}
 	for i := range page.Items {
 		hideParticipants(&page.Items[i], claimsOf(ctx))
@@ -106,7 +106,7 @@ func hideParticipants(t *control.KafkaTransaction, claims *token.Claims) {
 func (k kafkaRoutes) abortTransaction(ctx context.Context, in *kafkaAbortInput) (*struct{}, error) {
 	of(ctx).intent.Entry.Resource += fmt.Sprintf("/%.400s", url.PathEscape(in.Body.ID))
 	if !k.inUse(ctx) {
-		return nil, k.fail(ctx, code.New(code.NotFound, "there is no transactional id %q in %s/%s", in.Body.ID, in.Tenant, in.Namespace))
+		return nil, code.New(code.NotFound, "there is no transactional id %q in %s/%s", in.Body.ID, in.Tenant, in.Namespace)
 	}
 	return nil, k.with(ctx, func(ctx context.Context, transactions KafkaGroups) error {
 		return transactions.AbortTransaction(ctx, in.Tenant, in.Namespace, in.Body.ID)

@@ -6,8 +6,6 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -26,11 +24,11 @@ type keyPlacementInput struct {
 
 func (k kafkaRoutes) registerKeyPlacement() {
 	op := logOperation("key-placement", token.Manage)
-	huma.Register(k.huma, k.operation(op("get-key-placement", http.MethodGet, "", "Search a log for keys outside their home shards")),
+	register(k.API, op("get-key-placement", http.MethodGet, "", "Search a log for keys outside their home shards"),
 		func(ctx context.Context, in *LogInput) (*payload[control.KeyPlacement], error) {
 			return k.onKeyPlacement(ctx, in, KeyPlacer.KeyPlacement)
 		})
-	huma.Register(k.huma, k.operation(op("set-key-placement", http.MethodPut, "", "Declare a log's keys scattered, or undo a wrong placement")),
+	register(k.API, op("set-key-placement", http.MethodPut, "", "Declare a log's keys scattered, or undo a wrong placement"),
 		func(ctx context.Context, in *keyPlacementInput) (*payload[control.KeyPlacement], error) {
 			return k.onKeyPlacement(ctx, &in.LogInput, func(p KeyPlacer, ctx context.Context, log string) (control.KeyPlacement, error) {
 				return p.SetKeyPlacement(ctx, log, in.Body.Keys)
@@ -43,7 +41,7 @@ type keyPlacementCall func(p KeyPlacer, ctx context.Context, log string) (contro
 func (k kafkaRoutes) onKeyPlacement(ctx context.Context, in *LogInput, call keyPlacementCall) (*payload[control.KeyPlacement], error) {
 	name := in.key()
 	if _, err := k.cfg.Cluster.Shards(ctx, name); err != nil { // the log must exist
-		return nil, k.fail(ctx, err)
+		return nil, err
 	}
 	log := control.FullName(name.Tenant, name.Namespace, name.Name)
 	var out payload[control.KeyPlacement]

@@ -20,14 +20,14 @@ func (a *API) registerLogLevel() {
 		return
 	}
 	tags := []string{"debug"}
-	huma.Register(a.huma, a.operation(huma.Operation{
+	register(a, huma.Operation{
 		OperationID: "get-log-level", Method: http.MethodGet, Path: logLevelPath, Tags: tags,
 		Summary: "Get the log level",
-	}), a.getLogLevel)
-	huma.Register(a.huma, a.operation(huma.Operation{
+	}, a.getLogLevel)
+	register(a, huma.Operation{
 		OperationID: "set-log-level", Method: http.MethodPut, Path: logLevelPath, Tags: tags,
 		Summary: "Set the log level", Description: "Takes effect immediately and lasts until the next change, reload or restart.",
-	}), a.setLogLevel)
+	}, a.setLogLevel)
 }
 
 func (a *API) getLogLevel(context.Context, *struct{}) (*payload[control.LogLevelDocument], error) {
@@ -37,7 +37,7 @@ func (a *API) getLogLevel(context.Context, *struct{}) (*payload[control.LogLevel
 func (a *API) setLogLevel(ctx context.Context, in *payload[control.LogLevelDocument]) (*payload[control.LogLevelDocument], error) {
 	var level control.LogLevel
 	if err := level.UnmarshalText([]byte(in.Body.Level)); err != nil {
-		return nil, a.fail(ctx, code.New(code.BadRequest, "level %w", err))
+		return nil, code.New(code.BadRequest, "level %w", err)
 	}
 	if old := a.cfg.Level.Level(); old != slog.Level(level) {
 		a.cfg.Level.Set(slog.Level(level))

@@ -122,32 +122,32 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	tags, all := []string{many}, namespacePath+"/"+many
 	path := all + "/{name}"
 	a, manage := k.api, onLog(token.Manage)
-	huma.Register(a.huma, a.operation(huma.Operation{
+	register(a, huma.Operation{
 		OperationID: "list-" + many, Method: http.MethodGet, Path: all, Tags: tags, Metadata: manage,
 		Summary: "List " + many, Description: "Returns those that the token may manage, in order of name.",
-	}), k.listLogs)
-	huma.Register(a.huma, a.operation(huma.Operation{
+	}, k.listLogs)
+	register(a, huma.Operation{
 		OperationID: "create-" + one, Method: http.MethodPost, Path: all, DefaultStatus: http.StatusCreated, Tags: tags, Metadata: manage,
 		Summary: "Create a " + one,
 		Description: "Repeating a request returns the same " + one + ". If it exists and a setting in the body differs, the error is already_exists and lists the differences. " +
 			"Streams, caches and queues share the names of a namespace.",
-	}), k.create)
-	huma.Register(a.huma, a.operation(huma.Operation{
+	}, k.create)
+	register(a, huma.Operation{
 		OperationID: "set-" + one, Method: http.MethodPut, Path: path, Tags: tags, Metadata: manage,
 		Summary:     "Create a " + one + ", or replace its settings",
 		Description: "Omitted settings return to their defaults, except shards, replicas, storage, keep, tiered, partitioner, unmatched and those of Kafka.",
-	}), k.set)
-	huma.Register(a.huma, a.operation(huma.Operation{
+	}, k.set)
+	register(a, huma.Operation{
 		OperationID: "get-" + one, Method: http.MethodGet, Path: path, Tags: tags, Metadata: orBackup(manage), Summary: "Get a " + one,
-	}), k.get)
-	huma.Register(a.huma, a.operation(huma.Operation{
+	}, k.get)
+	register(a, huma.Operation{
 		OperationID: "update-" + one, Method: http.MethodPatch, Path: path, Tags: tags, Metadata: manage,
 		Summary: "Change a " + one, Description: "Changes only the settings in the body. With Content-Type: application/merge-patch+json, null restores a setting's default.",
-	}), k.update)
-	huma.Register(a.huma, a.operation(huma.Operation{
+	}, k.update)
+	register(a, huma.Operation{
 		OperationID: "delete-" + one, Method: http.MethodDelete, Path: path, DefaultStatus: http.StatusNoContent, Tags: tags, Metadata: manage,
 		Summary: "Delete a " + one, Description: "Also deletes its records. A later log of the same name has a new id and starts empty.",
-	}), k.remove)
+	}, k.remove)
 }
 
 func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *createInput[Spec]) (*createOutput[Doc], error) {
@@ -165,12 +165,12 @@ func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *crea
 	if control.ValidName(spec.Name) {
 		manage := permission{actions: []token.Action{token.Manage}}
 		if err := manage.check(claims, in.Tenant, in.Namespace, spec.Name); err != nil {
-			return nil, k.api.fail(ctx, err)
+			return nil, err
 		}
 	}
 	l, _, err := k.api.cfg.Logs.Create(ctx, k.preset, in.Tenant, in.Namespace, spec)
 	if err != nil {
-		return nil, k.api.fail(ctx, err)
+		return nil, err
 	}
 	namespace := strings.NewReplacer("{tenant}", l.Tenant, "{namespace}", l.Namespace).Replace(namespacePath)
 	return &createOutput[Doc]{ETag: control.ETag(l.Version), Location: namespace + "/" + k.preset + "s/" + l.Name, Body: k.show(&l)}, nil
@@ -179,7 +179,7 @@ func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *crea
 func (k collection[Spec, Patch, Doc, List]) set(ctx context.Context, in *updateInput[Spec]) (*logOutput[Doc], error) {
 	spec := k.spec(in.Body)
 	if control.StoredName(spec.Name) != in.Name {
-		return nil, k.api.fail(ctx, code.New(code.BadRequest, "the body names %.100q, and the path %q", spec.Name, in.Name))
+		return nil, code.New(code.BadRequest, "the body names %.100q, and the path %q", spec.Name, in.Name)
 	}
 	// As in a POST, only kafka_name lets a name that is invalid here create a log.
 	if _, err := k.api.cfg.Logs.Get(ctx, k.preset, in.key()); err == nil || spec.KafkaName != nil {
@@ -187,7 +187,7 @@ func (k collection[Spec, Patch, Doc, List]) set(ctx context.Context, in *updateI
 	}
 	l, err := k.api.cfg.Logs.Set(ctx, k.preset, in.Tenant, in.Namespace, spec, of(ctx).evaluateVersion)
 	if err != nil {
-		return nil, k.api.fail(ctx, err)
+		return nil, err
 	}
 	return &logOutput[Doc]{ETag: control.ETag(l.Version), Body: k.show(&l)}, nil
 }
@@ -195,13 +195,13 @@ func (k collection[Spec, Patch, Doc, List]) set(ctx context.Context, in *updateI
 func (k collection[Spec, Patch, Doc, List]) get(ctx context.Context, in *conditionalInput) (*getOutput[Doc], error) {
 	l, err := k.api.cfg.Logs.Get(ctx, k.preset, in.key())
 	if err != nil {
-		return nil, k.api.fail(ctx, err)
+		return nil, err
 	}
 	out := &getOutput[Doc]{Status: http.StatusOK, ETag: control.ETag(l.Version), Body: k.show(&l)}
 	if err := of(ctx).evaluate(out.ETag); errors.Is(err, errNotModified) {
 		out.Status = http.StatusNotModified
 	} else if err != nil {
-		return nil, k.api.fail(ctx, err)
+		return nil, err
 	}
 	return out, nil
 }
@@ -210,7 +210,7 @@ func (k collection[Spec, Patch, Doc, List]) get(ctx context.Context, in *conditi
 func (k collection[Spec, Patch, Doc, List]) listLogs(ctx context.Context, in *listInput) (*payload[List], error) {
 	after, err := parseCursor(in.Cursor)
 	if err != nil {
-		return nil, k.api.fail(ctx, err)
+		return nil, err
 	}
 	claims := claimsOf(ctx)
 	q := catalog.Query{
@@ -220,7 +220,7 @@ func (k collection[Spec, Patch, Doc, List]) listLogs(ctx context.Context, in *li
 	}
 	page, err := k.api.cfg.Logs.List(ctx, q, q.Prefix+after, in.Limit+1)
 	if err != nil {
-		return nil, k.api.fail(ctx, err)
+		return nil, err
 	}
 	next := ""
 	if len(page) > in.Limit {
@@ -245,19 +245,15 @@ func (k collection[Spec, Patch, Doc, List]) update(ctx context.Context, in *upda
 		return err
 	})
 	if err != nil {
-		return nil, k.api.fail(ctx, err)
+		return nil, err
 	}
 	return &logOutput[Doc]{ETag: control.ETag(l.Version), Body: k.show(&l)}, nil
 }
 
 func (k collection[Spec, Patch, Doc, List]) remove(ctx context.Context, in *conditionalInput) (*struct{}, error) {
-	err := k.api.conditionally(ctx, k.preset, in.key(), func(current *control.Log) error {
+	return nil, k.api.conditionally(ctx, k.preset, in.key(), func(current *control.Log) error {
 		return k.api.cfg.Logs.Delete(ctx, k.preset, in.key(), current.Version)
 	})
-	if err != nil {
-		return nil, k.api.fail(ctx, err)
-	}
-	return nil, nil
 }
 
 func cursor(name string) string { return base64.RawURLEncoding.EncodeToString([]byte(name)) }
@@ -268,7 +264,7 @@ func parseCursor(s string) (string, error) {
 	}
 	b, err := base64.RawURLEncoding.DecodeString(s)
 	if err != nil || !control.ValidName(string(b)) {
-		return "", code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
+		return "", errInvalidCursor()
 	}
 	return string(b), nil
 }

@@ -28,27 +28,16 @@ type nodeInput struct {
 }
 
 func registerResult[In, Out any](a *API, op huma.Operation, f func(context.Context, *In) (Out, error)) {
-	huma.Register(a.huma, op, func(ctx context.Context, in *In) (*payload[Out], error) {
-		out, err := f(ctx, in)
-		if err != nil {
-			return nil, a.fail(ctx, err)
-		}
-		return &payload[Out]{out}, nil
-	})
+	register(a, op, func(ctx context.Context, in *In) (*payload[Out], error) { return respond(f(ctx, in)) })
 }
 
 func registerAction[In any](a *API, op huma.Operation, f func(context.Context, *In) error) {
-	huma.Register(a.huma, op, func(ctx context.Context, in *In) (*struct{}, error) {
-		if err := f(ctx, in); err != nil {
-			return nil, a.fail(ctx, err)
-		}
-		return nil, nil
-	})
+	register(a, op, func(ctx context.Context, in *In) (*struct{}, error) { return nil, f(ctx, in) })
 }
 
 func (a *API) registerMoves(m *coordinator.Coordinator, op func(id, method, path, summary string) huma.Operation) {
 	const shard, node = namespacePath + "/logs/{name}/shards/{shard}", "/v1/nodes/{node}"
-	huma.Register(a.huma, op("list-moves", http.MethodGet, "/v1/moves", "List the running and pending moves"),
+	register(a, op("list-moves", http.MethodGet, "/v1/moves", "List the running and pending moves"),
 		func(ctx context.Context, _ *struct{}) (*itemsOutput[control.MoveDocument], error) {
 			return items(m.Moves(ctx)), nil
 		})

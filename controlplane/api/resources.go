@@ -24,7 +24,7 @@ type route struct {
 	maxBody          int64          // if not the default
 }
 
-// serve registers a route, and converts its handler's errors to problem documents.
+// serve registers a route.
 func serve[In, Out any](a *API, r route, handler func(context.Context, *In) (*Out, error)) {
 	summary, description, _ := strings.Cut(r.summary, ". ")
 	op := huma.Operation{
@@ -36,13 +36,7 @@ func serve[In, Out any](a *API, r route, handler func(context.Context, *In) (*Ou
 			op.Parameters = append(op.Parameters, &huma.Param{Name: name, In: "path", Required: true, Schema: &huma.Schema{Type: huma.TypeString}})
 		}
 	}
-	huma.Register(a.huma, a.operation(op), func(ctx context.Context, in *In) (*Out, error) {
-		out, err := handler(ctx, in)
-		if _, converted := errors.AsType[*failure](err); err != nil && !converted {
-			return nil, a.fail(ctx, err)
-		}
-		return out, err
-	})
+	register(a, op, handler)
 }
 
 // payload is an input or output with nothing but a body.

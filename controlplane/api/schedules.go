@@ -34,14 +34,14 @@ type scheduleListing struct {
 }
 
 func (d dataRoutes) registerSchedules() {
-	huma.Register(d.huma, d.operation(huma.Operation{
+	register(d.API, huma.Operation{
 		OperationID: "list-all-schedules", Method: http.MethodGet, Path: namespacePath + "/schedules", Tags: []string{"queues"},
 		Metadata: onOwnSchedules(), Summary: "List the schedules of all queues",
 		Description: "Returns those that the token may see, in order of queue and name, without their values and headers.",
-	}), func(ctx context.Context, in *listInput) (*payload[control.SchedulePage], error) {
+	}, func(ctx context.Context, in *listInput) (*payload[control.SchedulePage], error) {
 		listings, next, err := d.scheduleListings(ctx, in)
 		if err != nil {
-			return nil, d.fail(ctx, err)
+			return nil, err
 		}
 		if len(listings) > 0 {
 			grant := token.Grant{Actions: []token.Action{token.Manage}, Resource: control.FullName(in.Tenant, in.Namespace, "*")}
@@ -64,7 +64,7 @@ func (d dataRoutes) registerSchedules() {
 func (d dataRoutes) scheduleListings(ctx context.Context, in *listInput) (listings []scheduleListing, next string, _ error) {
 	queue, schedule, within := strings.Cut(in.Cursor, "/")
 	if in.Cursor != "" && (!control.ValidName(queue) || (within && !control.ValidName(schedule))) {
-		return nil, "", code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
+		return nil, "", errInvalidCursor()
 	}
 	claims := claimsOf(ctx)
 	if x, ok := visibleSchedules(claims, control.FullName(in.Tenant, in.Namespace, queue)); ok && within {

@@ -49,15 +49,15 @@ type webKey struct {
 
 func (a *API) registerTokens() {
 	tags := []string{"credentials"}
-	huma.Register(a.huma, a.operation(huma.Operation{
+	register(a, huma.Operation{
 		OperationID: store.LoginAction, Method: http.MethodPost, Path: tokenPath, Security: open(), Tags: tags,
 		Summary:     "Exchange an API key or an ID token for a token",
 		Description: "The token is valid for up to 15 minutes, on this API and on the brokers. Failed exchanges are limited per address.",
-	}), a.createToken)
-	huma.Register(a.huma, a.operation(huma.Operation{
+	}, a.createToken)
+	register(a, huma.Operation{
 		OperationID: "get-jwks", Method: http.MethodGet, Path: jwksPath, Security: open(), Tags: tags,
 		Summary: "Get the public keys that verify tokens",
-	}), a.webKeys)
+	}, a.webKeys)
 }
 
 func (a *API) createToken(ctx context.Context, in *payload[tokenRequest]) (*payload[control.TokenResponse], error) {
@@ -75,7 +75,7 @@ func (a *API) createToken(ctx context.Context, in *payload[tokenRequest]) (*payl
 		return nil, a.failure(ctx, err).status(http.StatusUnprocessableEntity)
 	}
 	if err != nil {
-		return nil, a.fail(ctx, err)
+		return nil, err
 	}
 	if a.cfg.Members != nil {
 		if instances, brokers := a.cfg.Members(); len(instances) > 0 {
