@@ -120,10 +120,5 @@ func (c *Coordinator) checkRisen(version control.Format) (err error) {
 
 // awaitHeadApplied waits, for a bounded time, until the brokers have applied the latest commit.
 func (c *Coordinator) awaitHeadApplied(ctx context.Context) {
-	switch version := c.store.Head().Version; {
-	case c.local == nil:
-		c.awaitApplied(ctx, version)
-	case c.AwaitLocal != nil:
-		c.AwaitLocal(ctx, version)
-	}
+	c.awaitVersion(ctx, c.store.Head().Version)
 }

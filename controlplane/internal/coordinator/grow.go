@@ -179,7 +179,7 @@ func (c *Coordinator) transactWhenReady(ctx context.Context, step func(*store.Tx
 func (c *Coordinator) awaitVersion(ctx context.Context, version uint64) {
 	switch {
 	case c.local == nil:
-		c.awaitApplied(ctx, version)
+		c.AwaitApplied(ctx, version)
 	case c.AwaitLocal != nil:
 		c.AwaitLocal(ctx, version)
 	}

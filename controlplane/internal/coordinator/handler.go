@@ -82,9 +82,9 @@ func (c *Coordinator) Handler(cluster string) http.Handler {
 	mux.Handle("POST "+brokerapi.RecoverPath, handle(cluster, c.recover))
 	mux.Handle("POST "+brokerapi.LaggingPath, handle(cluster, c.lagging))
 	mux.Handle("POST "+brokerapi.MeasurePath, handle(cluster, c.measurePoll))
-	mux.Handle("POST "+brokerapi.KafkaGroupsPath, handle(cluster, c.createKafkaGroups))
-	mux.Handle("POST "+brokerapi.KafkaTransactionsPath, handle(cluster, c.enableTransactions))
-	mux.Handle("POST "+brokerapi.SchemasPath, handle(cluster, c.createSchemas))
+	mux.Handle("POST "+brokerapi.KafkaGroupsPath, c.commandHandler(cluster, c.Logs().CreateKafkaGroups))
+	mux.Handle("POST "+brokerapi.KafkaTransactionsPath, c.commandHandler(cluster, c.EnableTransactions))
+	mux.Handle("POST "+brokerapi.SchemasPath, c.commandHandler(cluster, c.Logs().CreateSchemas))
 	mux.Handle("POST "+brokerapi.KeysPath, handle(cluster, c.keys))
 	return mux
 }
@@ -97,6 +97,11 @@ func ForBrokers[In, Out any](c *Coordinator, cluster string, f func(context.Cont
 		}
 		return f(ctx, in)
 	})
+}
+
+// commandHandler is like [ForBrokers] for a request without arguments or a result.
+func (c *Coordinator) commandHandler(cluster string, f func(context.Context) error) http.Handler {
+	return ForBrokers(c, cluster, func(ctx context.Context, _ struct{}) (struct{}, error) { return struct{}{}, f(ctx) })
 }
 
 func handle[In, Out any](cluster string, f func(context.Context, caller, In) (Out, error)) http.HandlerFunc {

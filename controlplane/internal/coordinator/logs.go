@@ -49,7 +49,7 @@ func (s clusterLogs) Create(ctx context.Context, l control.Log, _ string) (contr
 	s.c.awaitExpected(ctx)
 	stored, err := s.c.store.CreatePlaced(ctx, l, func(tx *store.Tx) error { return s.c.placeFrom(tx, &l, 0) })
 	if err == nil || errors.Is(err, catalog.ErrExists) {
-		s.c.awaitApplied(ctx, stored.Version)
+		s.c.AwaitApplied(ctx, stored.Version)
 	}
 	return stored, err
 }
@@ -57,7 +57,7 @@ func (s clusterLogs) Create(ctx context.Context, l control.Log, _ string) (contr
 func (s clusterLogs) Update(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) (control.Log, error) {
 	l, err := s.Logs.Update(ctx, n, version, change)
 	if err == nil {
-		s.c.awaitApplied(ctx, l.Version)
+		s.c.AwaitApplied(ctx, l.Version)
 	}
 	return l, err
 }
@@ -65,7 +65,7 @@ func (s clusterLogs) Update(ctx context.Context, n catalog.Name, version uint64,
 func (s clusterLogs) Delete(ctx context.Context, n catalog.Name, version uint64, allow func(*control.Log) error) error {
 	err := s.Logs.Delete(ctx, n, version, allow)
 	if err == nil {
-		s.c.awaitApplied(ctx, s.c.store.Head().Version)
+		s.c.AwaitApplied(ctx, s.c.store.Head().Version)
 	}
 	return err
 }
@@ -134,9 +134,9 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 	return nil
 }
 
-// awaitApplied waits until every live broker has applied version. Running out of time is not an
-// error: the change is stored either way.
-func (c *Coordinator) awaitApplied(ctx context.Context, version uint64) {
+// AwaitApplied waits, for a bounded time, until every live broker has applied version. Running out of
+// time is not an error: the change is stored either way.
+func (c *Coordinator) AwaitApplied(ctx context.Context, version uint64) {
 	c.awaitBrokers(ctx, applyWait, func(r report, up bool) bool { return up && r.Applied >= version })
 }
 
@@ -171,6 +171,3 @@ func (c *Coordinator) awaitBrokers(ctx context.Context, limit time.Duration, don
 		}
 	}
 }
-
-// AwaitApplied waits, for a bounded time, until every live broker has applied version.
-func (c *Coordinator) AwaitApplied(ctx context.Context, version uint64) { c.awaitApplied(ctx, version) }

@@ -79,7 +79,7 @@ func (c *Coordinator) Attach(ctx context.Context, l control.Log) (control.Log, e
 		return nil
 	})
 	if err == nil && c.local == nil {
-		c.awaitApplied(ctx, stored.Version)
+		c.AwaitApplied(ctx, stored.Version)
 	}
 	return stored, err
 }

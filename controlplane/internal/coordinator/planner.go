@@ -123,7 +123,7 @@ func (c *Coordinator) planWith(away []string, mayMeasure bool) (p plan, nowAway 
 // changed a broker in the meantime, no part is: the limit on moves holds across instances.
 func (c *Coordinator) commit(ctx context.Context, p plan) error {
 	if len(p.changes) == 0 && !p.balanced && !p.returned {
-		return errors.Join(c.replicateSystemLogs(ctx), c.replicateLogs(ctx))
+		return errors.Join(c.replicate(ctx, underReplicatedSystemLogs), c.replicate(ctx, underReplicated))
 	}
 	return c.reassign(ctx, func(tx *store.Tx) (valid []election.Decision, _ error) {
 		if p.returned {

@@ -29,14 +29,14 @@ func defaultSingleCopies(st *store.State) (logs []control.Log) {
 	return logs
 }
 
-// replicateLogs gives those logs the default number of replicas. The planner then copies them.
-func (c *Coordinator) replicateLogs(ctx context.Context) error {
+// replicate gives the selected logs the default number of replicas. The planner then copies them.
+func (c *Coordinator) replicate(ctx context.Context, selected func(*store.State) []control.Log) error {
 	var due bool
-	if c.store.Cached(func(st *store.State) { due = len(underReplicated(st)) > 0 }); !due {
+	if c.store.Cached(func(st *store.State) { due = len(selected(st)) > 0 }); !due {
 		return nil
 	}
 	return c.store.Transact(ctx, func(tx *store.Tx) error {
-		for _, l := range underReplicated(tx.State) {
+		for _, l := range selected(tx.State) {
 			setReplicas(tx, l, control.DefaultReplicas)
 		}
 		return nil
