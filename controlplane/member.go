@@ -201,13 +201,8 @@ type Admission struct {
 
 // Redeem asks the cluster to admit a node. If name is empty, the cluster chooses one. address returns
 // the host:port of the node's instance, given the IP address by which it reaches the cluster.
-func (i *Invitation) Redeem(ctx context.Context, name string, address func(localIP string) string) (*Admission, error) {
-	return i.RedeemVia(ctx, nil, name, address)
-}
-
-// RedeemVia is like [Invitation.Redeem], but connects with dial unless that is nil. Tests supply a simulated
-// network.
-func (i *Invitation) RedeemVia(
+// Redeem connects with dial unless that is nil. Tests supply a simulated network.
+func (i *Invitation) Redeem(
 	ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), name string, address func(localIP string) string,
 ) (*Admission, error) {
 	return apply(name, func(r *invite.Request) (*invite.Welcome, error) {

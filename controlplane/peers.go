@@ -6,16 +6,14 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"slices"
 
 	"margay.dev/controlplane/internal/invite"
 	"margay.dev/controlplane/internal/peers"
 )
 
 // Peer is one of the nodes that form a cluster with a shared secret.
-type Peer struct {
-	Name    string
-	Address string // HOST:PORT of its control port
-}
+type Peer = peers.Peer
 
 // PeerSearch describes a node that is not yet a member, and the peers among which it seeks its cluster.
 type PeerSearch struct {
@@ -38,10 +36,9 @@ type PeerSearch struct {
 // found the cluster instead, with [Server.BeginFounding]. Meanwhile it responds to peers and probes on
 // the listener of the control port, which it closes.
 func (s PeerSearch) Run(ctx context.Context, listener net.Listener) (*Admission, error) {
-	search := &peers.Search{Name: s.Name, Secret: peers.SecretFile(s.SecretFile), HasData: s.HasData, NoCreate: s.NoCreate, Logger: s.Logger}
-	search.Recheck = s.Recheck
-	for _, p := range s.Peers {
-		search.Peers = append(search.Peers, peers.Peer(p))
+	search := &peers.Search{
+		Name: s.Name, Peers: slices.Clone(s.Peers), Secret: peers.SecretFile(s.SecretFile),
+		HasData: s.HasData, NoCreate: s.NoCreate, Logger: s.Logger, Recheck: s.Recheck,
 	}
 	return apply(s.Name, func(r *invite.Request) (*invite.Welcome, error) {
 		r.Address = s.Address

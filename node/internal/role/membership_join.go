@@ -38,7 +38,7 @@ func (a *applicant) join(ctx context.Context) (*controlplane.Member, error) {
 		a.node.Config.Logger.Warn("no member that the invitation lists has admitted this node yet; retrying")
 	})
 	defer slow.Stop()
-	return a.install(a.cfg.Invitation.RedeemVia(ctx, sockets.DialerOf(a.node.Config.Sockets), name, func(localIP string) string {
+	return a.install(a.cfg.Invitation.Redeem(ctx, sockets.DialerOf(a.node.Config.Sockets), name, func(localIP string) string {
 		return hostport.Advertised(cmp.Or(a.cfg.ControlAdvertise, a.cfg.ChosenHost(&a.node.Config), localIP), bound, "")
 	}))
 }
