@@ -120,17 +120,8 @@ func issue(dir, out, name string, hosts []string, usage ...x509.ExtKeyUsage) err
 	if old := issued(name, out, dir); old != nil && len(hosts) == 0 {
 		hosts = hostsOf(old)
 	}
-	names, addresses := subjects(append([]string{name}, hosts...))
-	node, err := newPair(x509.Certificate{
-		Subject:               pkix.Name{CommonName: name},
-		NotBefore:             now.Add(-clockSlack),
-		NotAfter:              now.Add(min(nodeLife, ca.cert.NotAfter.Sub(now))),
-		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:           usage,
-		DNSNames:              names,
-		IPAddresses:           addresses,
-	}, &ca)
+	template := leafTemplate(ca, pkix.Name{CommonName: name}, append([]string{name}, hosts...), now, nodeLife, usage...)
+	node, err := newPair(template, &ca)
 	if err != nil {
 		return fmt.Errorf("issue certificate for %s: %w", name, err)
 	}

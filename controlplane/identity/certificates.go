@@ -7,12 +7,12 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -100,11 +100,7 @@ func (c *Certificates) openCA() error {
 		return fmt.Errorf("read CA %s: it expired at %s: remove it to create a new CA, and update every context", path, ca.cert.NotAfter.Format(time.RFC3339))
 	}
 	c.ca = ca
-	public := filepath.Join(c.o.Dir, caPublicFile)
-	if have, err := os.ReadFile(public); err == nil && bytes.Equal(have, c.CA()) {
-		return nil
-	}
-	if err := durable.WriteFile(public, c.CA()); err != nil {
+	if err := updateFile(filepath.Join(c.o.Dir, caPublicFile), c.CA()); err != nil {
 		return fmt.Errorf("write CA certificate: %w", err)
 	}
 	return nil
@@ -162,8 +158,8 @@ func (c *Certificates) issue() error {
 	if have := c.current.Load(); have != nil {
 		c.o.Logger.Info("issuing a new server certificate", "reason", cmp.Or(c.due(have.Leaf), "its file is gone"))
 	}
-	names, addresses := subjects(c.o.Hosts)
-	server, err := newServer(c.ca, c.o.Cluster, names, addresses, c.o.Wall())
+	subject := pkix.Name{CommonName: "margay server of " + c.o.Cluster}
+	server, err := newPair(leafTemplate(c.ca, subject, c.o.Hosts, c.o.Wall(), serverLife, x509.ExtKeyUsageServerAuth), &c.ca)
 	if err != nil {
 		return fmt.Errorf("create server certificate: %w", err)
 	}

@@ -66,18 +66,8 @@ func RenewMember(dir, name, id string, hosts []string, now time.Time) (bool, err
 			return false, fmt.Errorf("write CA certificates: %w", err)
 		}
 	}
-	names, addresses := subjects(append([]string{name}, hosts...))
-	end := now.Add(min(serverLife, ca.cert.NotAfter.Sub(now)))
-	template := x509.Certificate{
-		Subject:               pkix.Name{CommonName: name, OrganizationalUnit: []string{memberUnit + id}},
-		NotBefore:             now.Add(-clockSlack),
-		NotAfter:              end,
-		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		DNSNames:              names,
-		IPAddresses:           addresses,
-	}
+	subject := pkix.Name{CommonName: name, OrganizationalUnit: []string{memberUnit + id}}
+	template := leafTemplate(ca, subject, append([]string{name}, hosts...), now, serverLife, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 	own, err := readFiles(certPath(dir, name), keyPath(dir, name))
 	if err == nil && own.cert.CheckSignatureFrom(ca.cert) == nil && stillServes(own.cert, &template, now) {
 		return false, nil

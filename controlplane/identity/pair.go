@@ -13,7 +13,6 @@ import (
 	"encoding/pem"
 	"fmt"
 	"math/big"
-	"net"
 	"strings"
 	"time"
 
@@ -113,21 +112,19 @@ func caTemplate(cluster string, now time.Time) x509.Certificate {
 	}
 }
 
-func newServer(ca pair, cluster string, names []string, addresses []net.IP, now time.Time) (pair, error) {
-	end := now.Add(serverLife)
-	if end.After(ca.cert.NotAfter) {
-		end = ca.cert.NotAfter
-	}
-	return newPair(x509.Certificate{
-		Subject:               pkix.Name{CommonName: "margay server of " + cluster},
+// leafTemplate describes a certificate for hosts and the loopback addresses. It ends no later than the CA's.
+func leafTemplate(ca pair, subject pkix.Name, hosts []string, now time.Time, life time.Duration, usage ...x509.ExtKeyUsage) x509.Certificate {
+	names, addresses := subjects(hosts)
+	return x509.Certificate{
+		Subject:               subject,
 		NotBefore:             now.Add(-clockSlack),
-		NotAfter:              end,
+		NotAfter:              now.Add(min(life, ca.cert.NotAfter.Sub(now))),
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		ExtKeyUsage:           usage,
 		DNSNames:              names,
 		IPAddresses:           addresses,
-	}, &ca)
+	}
 }
 
 // newPair generates a key and its certificate, signed by the parent or self-signed if there is
