@@ -64,17 +64,6 @@ func (f *front) check() control.StatusCheck {
 	return c
 }
 
-func (f *front) readyz(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	c := f.check()
-	if !c.OK || f.routes.Load() == nil {
-		// The probe needs no credential, so it does not name hosts or files.
-		c.OK, c.Reason = false, "the catalog is not open, unreachable or read-only; see the log"
-		w.WriteHeader(http.StatusServiceUnavailable)
-	}
-	_ = json.NewEncoder(w).Encode(map[string]any{"ready": c.OK, "checks": []control.StatusCheck{c}}) // the prober has disconnected
-}
-
 func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == brokerapi.RecoverPath {
 		w.Header().Set(brokerapi.MigratesHeader, "true")
@@ -194,15 +183,20 @@ func (in *instance) certificateCheck() control.StatusCheck {
 }
 
 // readyz also fails if the certificate has expired, so that a load balancer picks another instance.
-func (in *instance) readyz(w http.ResponseWriter, r *http.Request) {
+func (in *instance) readyz(w http.ResponseWriter, _ *http.Request) {
 	c := in.certificateCheck()
 	if c.OK {
-		in.front.readyz(w, r)
-		return
+		c = in.front.check()
+		if !c.OK || in.front.routes.Load() == nil {
+			// The probe needs no credential, so it does not name hosts or files.
+			c.OK, c.Reason = false, "the catalog is not open, unreachable or read-only; see the log"
+		}
 	}
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(http.StatusServiceUnavailable)
-	_ = json.NewEncoder(w).Encode(map[string]any{"ready": false, "checks": []control.StatusCheck{c}}) // the prober has disconnected
+	if !c.OK {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	_ = json.NewEncoder(w).Encode(map[string]any{"ready": c.OK, "checks": []control.StatusCheck{c}}) // the prober has disconnected
 }
 
 // repeatCauseAfter is how often a lasting cause of an outage is logged.

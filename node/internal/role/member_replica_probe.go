@@ -4,12 +4,12 @@ package role
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"sync"
 	"time"
 
+	"margay.dev/node/internal/status"
 	"margay.dev/wire/control"
 )
 
@@ -39,12 +39,7 @@ func (p *replicaProbe) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.member.node.Readyz(w, r)
 		return
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(http.StatusServiceUnavailable)
-	_ = json.NewEncoder(w).Encode(map[string]any{
-		"ready":  false,
-		"checks": []control.StatusCheck{c},
-	}) // the prober has gone
+	status.WriteReadiness(w, false, c)
 }
 
 func (p *replicaProbe) check(ctx context.Context) control.StatusCheck {

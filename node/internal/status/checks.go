@@ -24,16 +24,16 @@ const maxClockSkew = 5 * time.Second
 // Readyz serves the readiness probe. It fails if a check that is not advisory does.
 func (n *Node) Readyz(w http.ResponseWriter, _ *http.Request) {
 	checks := n.checks(n.Broker.Report())
-	status := http.StatusOK
-	if verdict(checks) == control.Unhealthy {
-		status = http.StatusServiceUnavailable
-	}
+	WriteReadiness(w, verdict(checks) != control.Unhealthy, checks...)
+}
+
+// WriteReadiness writes the response of a readiness probe.
+func WriteReadiness(w http.ResponseWriter, ready bool, checks ...control.StatusCheck) {
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(map[string]any{
-		"ready":  status == http.StatusOK,
-		"checks": checks,
-	}) // the prober has gone
+	if !ready {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	_ = json.NewEncoder(w).Encode(map[string]any{"ready": ready, "checks": checks}) // the prober has gone
 }
 
 // checks are the named conditions of readiness, and those that only advise.
