@@ -52,7 +52,7 @@ func (s *Server) firstMember(ctx context.Context) (store.NamedMember, error) {
 	if err != nil {
 		return store.NamedMember{}, code.New(code.Conflict, "this node cannot become a cluster: %w", err)
 	}
-	return store.NamedMember{Name: s.cfg.Node, ID: newMemberID(), Address: address}, nil
+	return store.NamedMember{Name: s.cfg.Node, ID: randomHex(memberIDBytes), Address: address}, nil
 }
 
 // privatelyTiered returns the name of a log whose objects another leader could not read, or "".

@@ -24,8 +24,9 @@ import (
 )
 
 const (
-	memberFile   = "member.json"
-	memberFormat = 1
+	memberFile    = "member.json"
+	memberFormat  = 1
+	memberIDBytes = 16
 )
 
 // Member is the control plane's directory on a joined node. It holds the cluster's CA, the node's
@@ -152,8 +153,8 @@ func installMember(dir, cluster string, state memberState, authority []byte, fil
 	return durable.Rename(m.dir, dir)
 }
 
-func newMemberID() string {
-	b := make([]byte, 16)
+func randomHex(n int) string {
+	b := make([]byte, n)
 	_, _ = rand.Read(b) // never fails
 	return hex.EncodeToString(b)
 }
@@ -221,7 +222,7 @@ func apply(name string, send func(*invite.Request) (*invite.Welcome, error)) (*A
 	if err != nil {
 		return nil, err
 	}
-	r := invite.Request{ID: newMemberID(), Name: name, Key: key.Public()}
+	r := invite.Request{ID: randomHex(memberIDBytes), Name: name, Key: key.Public()}
 	w, err := send(&r)
 	if err != nil || w == nil {
 		return nil, err

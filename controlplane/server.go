@@ -9,9 +9,7 @@ package controlplane
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/tls"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -194,9 +192,7 @@ func (s *Server) bind(ctx context.Context) (string, error) {
 		}
 	}
 	if name == "" {
-		b := make([]byte, 6)
-		_, _ = rand.Read(b) // never fails
-		name = "margay-" + hex.EncodeToString(b)
+		name = "margay-" + randomHex(6)
 	}
 	return name, s.store.Bind(ctx, name)
 }

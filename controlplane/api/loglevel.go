@@ -31,7 +31,7 @@ func (a *API) registerLogLevel() {
 }
 
 func (a *API) getLogLevel(context.Context, *struct{}) (*payload[control.LogLevelDocument], error) {
-	return &payload[control.LogLevelDocument]{Body: control.LogLevelDocument{Level: control.LogLevel(a.cfg.Level.Level()).String()}}, nil
+	return respond(control.LogLevelDocument{Level: control.LogLevel(a.cfg.Level.Level()).String()}, nil)
 }
 
 func (a *API) setLogLevel(ctx context.Context, in *payload[control.LogLevelDocument]) (*payload[control.LogLevelDocument], error) {
@@ -45,5 +45,5 @@ func (a *API) setLogLevel(ctx context.Context, in *payload[control.LogLevelDocum
 		a.cfg.Logger.Log(ctx, max(old, slog.Level(level), slog.LevelInfo), "log level changed",
 			"request", requestID(ctx), "from", control.LogLevel(old).String(), "to", level.String(), "subject", claimsOf(ctx).Subject)
 	}
-	return &payload[control.LogLevelDocument]{Body: in.Body}, nil
+	return in, nil
 }

@@ -4,6 +4,7 @@ package store
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"margay.dev/controlplane/catalog"
@@ -104,10 +105,5 @@ func (tx *Tx) EnableTransactions() {
 func HasTransactions(e *control.CatalogExport) bool { return hasFeature(e, featureTransactions) }
 
 func hasFeature(e *control.CatalogExport, key string) bool {
-	for _, r := range e.Rows {
-		if r.Kind == kindFeature && r.Key == key {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(e.Rows, func(r control.CatalogRow) bool { return r.Kind == kindFeature && r.Key == key })
 }

@@ -110,7 +110,7 @@ func register[In any](g *Gateway, o operation, handle func(context.Context, *cal
 		op.DefaultStatus = http.StatusNoContent
 	}
 	if o.pends {
-		op.Responses["202"] = pendingResponse(op.Responses["200"])
+		op.Responses["202"] = &huma.Response{Description: "The call is pending", Content: op.Responses["200"].Content}
 	}
 	huma.Register(g.api, op, func(ctx context.Context, in *In) (*huma.StreamResponse, error) {
 		return &huma.StreamResponse{Body: func(huma.Context) {

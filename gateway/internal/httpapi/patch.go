@@ -45,11 +45,6 @@ func patchedFields(body []byte) ([]string, error) {
 	return slices.Sorted(maps.Keys(fields)), nil
 }
 
-// unknownSetting refuses a name that the JSON decoder has accepted, because the decoder ignores case.
-func unknownSetting(name string) error {
-	return badRequest("%.80q is not a setting: names are in lower case", name)
-}
-
 func patchGroup(ctx context.Context, c *call, in *GroupPath) error {
 	if c.hasConditions() {
 		return badRequest("a group takes no If-Match or If-None-Match")
@@ -148,8 +143,8 @@ func patchedSchedule(cfg client.ScheduleConfig, patch *client.ScheduleConfig, fi
 			cfg.TTL = patch.TTL
 		case "priority":
 			cfg.Priority = patch.Priority
-		default:
-			return cfg, unknownSetting(field)
+		default: // the JSON decoder has accepted the name, because it ignores case
+			return cfg, badRequest("%.80q is not a setting: names are in lower case", field)
 		}
 	}
 	return cfg, nil

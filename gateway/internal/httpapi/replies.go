@@ -10,8 +10,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"margay.dev/client"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -107,11 +105,6 @@ func (g *Gateway) registerReplies() {
 		summary: "Wait for the outcomes of many calls", description: "It responds once some calls have ended, and changes nothing." + access,
 		takes: bodies{jsonType: ticketList{}}, returns: bodies{jsonType: callOutcomeList{}},
 	}, awaitReplies)
-}
-
-// pendingResponse describes status 202, whose body is like that of status 200.
-func pendingResponse(ok *huma.Response) *huma.Response {
-	return &huma.Response{Description: "The call is pending", Content: ok.Content}
 }
 
 // apply makes a record a call if any parameter is given. Its request has taken the time waited so far.
