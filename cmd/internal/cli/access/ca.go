@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
@@ -50,19 +51,16 @@ func (a *app) caCommand() *cobra.Command {
 		Use: "ca", Short: "Show and replace the CA of joined nodes", Args: cobra.ArbitraryArgs, RunE: command.Group,
 		Example: "  margay ca rotate\n  margay ca status --output raw\n  margay ca finish",
 	}
-	cmd.AddCommand(&cobra.Command{
+	cmd.AddCommand(a.Conn.OnCluster(&cobra.Command{
 		Use: "status", Short: "Show the trusted CAs and the progress of a rotation; --output raw prints their certificates",
 		Args: cobra.NoArgs, Example: command.Examples("ca status", "", "--output raw"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				s, err := c.CA(cmd.Context())
-				if err != nil {
-					return aboutCA(err)
-				}
-				return a.printCA(s)
-			})
-		},
-	}, &cobra.Command{
+	}, func(ctx context.Context, c connect.Call) error {
+		s, err := c.Client.CA(ctx)
+		if err != nil {
+			return aboutCA(err)
+		}
+		return a.printCA(s)
+	}), a.Conn.OnCluster(&cobra.Command{
 		Use: "rotate", Short: "Trust a new CA in addition to the current one, and replace the signing keys",
 		Long: `Begin to replace a stolen or expiring CA. If a node was stolen, first remove it, because every member
 receives the new CA's key. Revoke its API key if the removal has kept that.
@@ -71,22 +69,16 @@ The nodes trust a new CA, but keep their certificates until "margay ca finish". 
 replaced and all invitations revoked at once. Clients with an API key reconnect by themselves, and a fixed
 token must be fetched again. The command lists what you must update by hand.`,
 		Args: cobra.NoArgs, Annotations: command.Writes(), Example: command.Examples("ca rotate", "", "--output json"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				return a.changeCA(cmd.Context(), c, c.RotateCA, afterRotate)
-			})
-		},
-	}, &cobra.Command{
+	}, func(ctx context.Context, c connect.Call) error {
+		return a.changeCA(ctx, c.Client, c.Client.RotateCA, afterRotate)
+	}), a.Conn.OnCluster(&cobra.Command{
 		Use: "finish", Short: "Reissue the nodes' certificates from the new CA, and drop the old one",
 		Long: `End the rotation that "margay ca rotate" began. A client that lacks the new CA can then open no
 connection. A node that is down gets the new CA from the others when it returns.`,
 		Args: cobra.NoArgs, Annotations: command.Writes(), Example: command.Examples("ca finish", "", "--output json"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				return a.changeCA(cmd.Context(), c, c.FinishCARotation, afterFinish)
-			})
-		},
-	})
+	}, func(ctx context.Context, c connect.Call) error {
+		return a.changeCA(ctx, c.Client, c.Client.FinishCARotation, afterFinish)
+	}))
 	return cmd
 }
 

@@ -21,6 +21,11 @@ func (conn *Connector) WithREST(do func(*control.Client) error) error {
 	if err != nil {
 		return err
 	}
+	return conn.WithRESTOf(t, do)
+}
+
+// WithRESTOf runs do with a client of t's control plane. If that is unreachable, it adds a remedy.
+func (conn *Connector) WithRESTOf(t *Target, do func(*control.Client) error) error {
 	c, err := conn.REST(t)
 	if err != nil {
 		return err
@@ -40,12 +45,7 @@ func (conn *Connector) WithLog(name string, do func(c *control.Client, tenant, n
 	if err != nil {
 		return err
 	}
-	c, err := conn.REST(t)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	return Reached(do(c, tenant, namespace, log), t.HTTP)
+	return conn.WithRESTOf(t, func(c *control.Client) error { return do(c, tenant, namespace, log) })
 }
 
 // WithNamespace runs do on the [TENANT/]NAMESPACE in scope, or on the context's if scope is empty.
@@ -64,12 +64,7 @@ func (conn *Connector) WithNamespace(scope []string, do func(c *control.Client, 
 			return exit.Misuse("namespace %q: want NAMESPACE or TENANT/NAMESPACE, each %s", scope[0], control.NameRule)
 		}
 	}
-	c, err := conn.REST(t)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	return Reached(do(c, tenant, namespace), t.HTTP)
+	return conn.WithRESTOf(t, func(c *control.Client) error { return do(c, tenant, namespace) })
 }
 
 // Call is one run of a command on a tenant's resources.
@@ -90,12 +85,9 @@ func (conn *Connector) OnCluster(cmd *cobra.Command, run func(context.Context, C
 		if err != nil {
 			return err
 		}
-		c, err := conn.REST(t)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		return Reached(run(cmd.Context(), Call{Tenancy: c.Tenancy(), Client: c, Target: t, Name: cmp.Or(args...)}), t.HTTP)
+		return conn.WithRESTOf(t, func(c *control.Client) error {
+			return run(cmd.Context(), Call{Tenancy: c.Tenancy(), Client: c, Target: t, Name: cmp.Or(args...)})
+		})
 	}
 	return cmd
 }

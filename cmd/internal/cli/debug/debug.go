@@ -11,10 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
 )
 
@@ -74,26 +72,16 @@ func (a *app) debugLogLevel(ctx context.Context, node, level string) error {
 	if err != nil {
 		return err
 	}
-	c, err := a.Conn.REST(t)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	var got control.LogLevelDocument
-	if level == "" {
-		got, err = c.LogLevel(ctx)
-	} else {
-		got, err = c.SetLogLevel(ctx, level)
-	}
-	if err != nil {
-		return connect.Reached(err, t.HTTP)
-	}
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(got)
-	case output.Raw:
-		return a.Raw([]byte(got.Level))
-	default:
-		return a.Line("the node logs %s and above", got.Level)
-	}
+	return a.Conn.WithRESTOf(t, func(c *control.Client) (err error) {
+		var got control.LogLevelDocument
+		if level == "" {
+			got, err = c.LogLevel(ctx)
+		} else {
+			got, err = c.SetLogLevel(ctx, level)
+		}
+		if err != nil {
+			return err
+		}
+		return a.PrintOutcome(got, got.Level, "the node logs "+got.Level+" and above")
+	})
 }

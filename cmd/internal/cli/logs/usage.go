@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
@@ -264,12 +263,7 @@ func (a *app) measuring(cmd *cobra.Command, run func(context.Context, *control.C
 			}
 			q.Log = control.FullName(tenant, namespace, name)
 		}
-		c, err := a.Conn.REST(t)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		return connect.Reached(run(cmd.Context(), c, q), t.HTTP)
+		return a.Conn.WithRESTOf(t, func(c *control.Client) error { return run(cmd.Context(), c, q) })
 	}
 	return cmd
 }

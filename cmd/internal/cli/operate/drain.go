@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
@@ -134,25 +135,22 @@ func (a *app) printRemoval(node string, keys []control.NodeKey) error {
 
 func (a *app) rebalanceCommand() *cobra.Command {
 	var wait bool
-	cmd := &cobra.Command{
+	cmd := a.Conn.OnCluster(&cobra.Command{
 		Use:         "rebalance",
 		Short:       "Spread copies and leaders evenly now, even if automatic rebalancing is off",
 		Example:     "  margay node rebalance\n  margay node rebalance --wait",
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				state, err := control.MoveRunning, c.Rebalance(cmd.Context())
-				if err == nil && wait {
-					state, err = control.MoveDone, a.awaitListed(cmd.Context(), c, func(control.MoveDocument) bool { return true })
-				}
-				if err != nil {
-					return err
-				}
-				return a.PrintOutcome(map[string]any{"state": state}, state, "the rebalance is "+state)
-			})
-		},
-	}
+	}, func(ctx context.Context, c connect.Call) error {
+		state, err := control.MoveRunning, c.Client.Rebalance(ctx)
+		if err == nil && wait {
+			state, err = control.MoveDone, a.awaitListed(ctx, c.Client, func(control.MoveDocument) bool { return true })
+		}
+		if err != nil {
+			return err
+		}
+		return a.PrintOutcome(map[string]any{"state": state}, state, "the rebalance is "+state)
+	})
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until all moves have finished, and report progress")
 	return cmd
 }

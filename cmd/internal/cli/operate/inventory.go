@@ -4,6 +4,7 @@ package operate
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/wire/control"
 )
@@ -43,21 +45,18 @@ func (a *app) shardCommand() *cobra.Command {
 }
 
 func (a *app) nodeCommand() *cobra.Command {
-	return command.Parent("node", "List, invite, drain, remove and rebalance brokers", &cobra.Command{
+	return command.Parent("node", "List, invite, drain, remove and rebalance brokers", a.Conn.OnCluster(&cobra.Command{
 		Use:     "list",
 		Short:   "List the brokers with their state and load",
 		Example: "  margay node list\n  margay node list --output json",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				nodes, err := c.Nodes(cmd.Context())
-				if err != nil {
-					return err
-				}
-				return a.printBrokers(nodes)
-			})
-		},
-	}, a.inviteCommand(), a.drainCommand(), a.nodeRemoveCommand(), a.rebalanceCommand())
+	}, func(ctx context.Context, c connect.Call) error {
+		nodes, err := c.Client.Nodes(ctx)
+		if err != nil {
+			return err
+		}
+		return a.printBrokers(nodes)
+	}), a.inviteCommand(), a.drainCommand(), a.nodeRemoveCommand(), a.rebalanceCommand())
 }
 
 func (a *app) printBrokers(nodes []control.NodeDocument) error {
@@ -74,27 +73,24 @@ func (a *app) printBrokers(nodes []control.NodeDocument) error {
 
 func (a *app) eventCommand() *cobra.Command {
 	var after uint64
-	list := &cobra.Command{
+	list := a.Conn.OnCluster(&cobra.Command{
 		Use:     "list",
 		Short:   "List the latest registrations, outages, elections, moves, losses and restores",
 		Example: "  margay event list\n  margay event list --after 120",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				events, err := c.Events(cmd.Context(), after)
-				if err != nil {
-					return err
-				}
-				return terminal.PrintItems(a.Terminal, events, "ID TIME KIND SUBJECT MESSAGE", func(e control.Event) []any {
-					subject := cmp.Or(a.Conn.Shown(e.Log), e.Node)
-					if e.Shard != nil {
-						subject = fmt.Sprintf("%s shard %d generation %d", a.Conn.Shown(e.Log), *e.Shard, e.Generation)
-					}
-					return []any{e.ID, e.Time.Format(time.RFC3339), e.Kind, subject, e.Message}
-				})
-			})
-		},
-	}
+	}, func(ctx context.Context, c connect.Call) error {
+		events, err := c.Client.Events(ctx, after)
+		if err != nil {
+			return err
+		}
+		return terminal.PrintItems(a.Terminal, events, "ID TIME KIND SUBJECT MESSAGE", func(e control.Event) []any {
+			subject := cmp.Or(a.Conn.Shown(e.Log), e.Node)
+			if e.Shard != nil {
+				subject = fmt.Sprintf("%s shard %d generation %d", a.Conn.Shown(e.Log), *e.Shard, e.Generation)
+			}
+			return []any{e.ID, e.Time.Format(time.RFC3339), e.Kind, subject, e.Message}
+		})
+	})
 	list.Flags().Uint64Var(&after, "after", 0, "list only events with a greater id")
 	return command.Parent("event", "Inspect the cluster's timeline", list)
 }

@@ -110,21 +110,18 @@ func awaitVoter(ctx context.Context, c *control.Client) bool {
 }
 
 func (a *app) inviteListCommand() *cobra.Command {
-	return &cobra.Command{
+	return a.Conn.OnCluster(&cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List the invitations, without their tokens", Args: cobra.NoArgs,
 		Example: command.Examples("node invite list", "", "--output json"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				all, err := c.Invitations(cmd.Context())
-				if err != nil {
-					return err
-				}
-				return terminal.PrintItems(a.Terminal, all, "ID STATE COUNT EXPIRES JOINED", func(i control.Invitation) []any {
-					return []any{i.ID, i.State, i.Count, human.TimeOr(i.ExpiresAt, ""), strings.Join(i.Joined, ",")}
-				})
-			})
-		},
-	}
+	}, func(ctx context.Context, c connect.Call) error {
+		all, err := c.Client.Invitations(ctx)
+		if err != nil {
+			return err
+		}
+		return terminal.PrintItems(a.Terminal, all, "ID STATE COUNT EXPIRES JOINED", func(i control.Invitation) []any {
+			return []any{i.ID, i.State, i.Count, human.TimeOr(i.ExpiresAt, ""), strings.Join(i.Joined, ",")}
+		})
+	})
 }
 
 func (a *app) inviteRevokeCommand() *cobra.Command {

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
@@ -84,44 +85,38 @@ func parseShardNumber(s string) (uint32, error) {
 }
 
 func (a *app) moveCommand() *cobra.Command {
-	return command.Parent("move", "Follow or cancel the moves of shards between brokers", &cobra.Command{
+	return command.Parent("move", "Follow or cancel the moves of shards between brokers", a.Conn.OnCluster(&cobra.Command{
 		Use:     "list",
 		Short:   "List the running and pending moves, and what each waits for",
 		Example: "  margay move list\n  margay move list --output json",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				moves, err := c.Moves(cmd.Context())
-				if err != nil {
-					return err
-				}
-				return terminal.PrintItems(a.Terminal, moves, "LOG SHARD REASON STATE FROM TO LEADER WAITING", func(m control.MoveDocument) []any {
-					return []any{a.Conn.Shown(m.Log), m.Shard, m.Reason, m.State, strings.Join(m.From, ","), strings.Join(m.To, ","), m.Leader, moveStatus(m)}
-				})
-			})
-		},
-	}, a.moveWaitCommand(), a.moveCancelCommand())
+	}, func(ctx context.Context, c connect.Call) error {
+		moves, err := c.Client.Moves(ctx)
+		if err != nil {
+			return err
+		}
+		return terminal.PrintItems(a.Terminal, moves, "LOG SHARD REASON STATE FROM TO LEADER WAITING", func(m control.MoveDocument) []any {
+			return []any{a.Conn.Shown(m.Log), m.Shard, m.Reason, m.State, strings.Join(m.From, ","), strings.Join(m.To, ","), m.Leader, moveStatus(m)}
+		})
+	}), a.moveWaitCommand(), a.moveCancelCommand())
 }
 
 func (a *app) moveWaitCommand() *cobra.Command {
 	var all bool
-	cmd := &cobra.Command{
+	cmd := a.Conn.OnCluster(&cobra.Command{
 		Use:   "wait",
 		Short: "Wait until healing, drains and other moves have finished",
 		Long: `Wait until no move is running or pending, and report progress on standard error. The moves of a
 rebalance count only with --all.`,
 		Example: "  margay move wait\n  margay move wait --all",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				counts := func(m control.MoveDocument) bool { return all || m.Reason != control.MoveRebalance }
-				if err := a.awaitListed(cmd.Context(), c, counts); err != nil {
-					return err
-				}
-				return a.PrintOutcome(map[string]any{"remaining": 0}, "0", "the moves are complete")
-			})
-		},
-	}
+	}, func(ctx context.Context, c connect.Call) error {
+		counts := func(m control.MoveDocument) bool { return all || m.Reason != control.MoveRebalance }
+		if err := a.awaitListed(ctx, c.Client, counts); err != nil {
+			return err
+		}
+		return a.PrintOutcome(map[string]any{"remaining": 0}, "0", "the moves are complete")
+	})
 	cmd.Flags().BoolVar(&all, "all", false, "also wait for a rebalance")
 	return cmd
 }

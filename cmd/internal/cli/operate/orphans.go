@@ -3,6 +3,7 @@
 package operate
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,13 +11,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/control"
 )
 
 func (a *app) orphansCommand() *cobra.Command {
-	return &cobra.Command{
+	return a.Conn.OnCluster(&cobra.Command{
 		Use:   "orphans",
 		Short: "List shards that are on disk but not in the catalog",
 		Long: `List shards that are on disk but not in the catalog, typically because the catalog was restored
@@ -24,18 +26,15 @@ from an older backup. They are kept but not served until you attach or drop them
 in DATA/shards/ID.`,
 		Example: "  margay shard orphans\n  margay shard orphans --output json",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.Conn.WithREST(func(c *control.Client) error {
-				orphans, err := c.Orphans(cmd.Context())
-				if err != nil {
-					return err
-				}
-				return terminal.PrintItems(a.Terminal, orphans, "ID NODE SHARDS", func(o control.Orphan) []any {
-					return []any{o.ID, o.Node, strings.Trim(fmt.Sprint(o.Shards), "[]")}
-				})
-			})
-		},
-	}
+	}, func(ctx context.Context, c connect.Call) error {
+		orphans, err := c.Client.Orphans(ctx)
+		if err != nil {
+			return err
+		}
+		return terminal.PrintItems(a.Terminal, orphans, "ID NODE SHARDS", func(o control.Orphan) []any {
+			return []any{o.ID, o.Node, strings.Trim(fmt.Sprint(o.Shards), "[]")}
+		})
+	})
 }
 
 func (a *app) attachCommand() *cobra.Command {

@@ -21,7 +21,7 @@ import (
 )
 
 func (a *app) statusCommand() *cobra.Command {
-	return &cobra.Command{
+	return a.Conn.OnCluster(&cobra.Command{
 		Use:   "status",
 		Short: "Show the health of the node or cluster; fail if it is not healthy",
 		Long: `Show a verdict, the checks behind it, the format version, the shards that need attention, and the use
@@ -45,26 +45,16 @@ otherwise. Raw output is the verdict alone.`,
 		Example: `  margay status
   margay status --output json`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.status(cmd.Context()) },
-	}
+	}, a.status)
 }
 
-func (a *app) status(ctx context.Context) error {
-	t, err := a.Conn.Target()
+func (a *app) status(ctx context.Context, c connect.Call) error {
+	s, err := c.Client.Status(ctx)
 	if err != nil {
 		return err
-	}
-	c, err := a.Conn.REST(t)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	s, err := c.Status(ctx)
-	if err != nil {
-		return connect.Reached(err, t.HTTP)
 	}
 	if isCluster(s) {
-		a.checkAddresses(ctx, t, &s)
+		a.checkAddresses(ctx, c.Target, &s)
 	}
 	switch a.Format() {
 	case output.JSON:

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -52,7 +51,7 @@ second.`,
 			if f.count == 0 && !a.Streams.OutTerminal {
 				f.count = 1
 			}
-			return a.top(cmd.Context(), &f)
+			return a.Conn.WithREST(func(c *control.Client) error { return a.top(cmd.Context(), c, &f) })
 		},
 	}
 	flags := cmd.Flags()
@@ -114,19 +113,10 @@ func rates(was, is control.Status) topView {
 	return v
 }
 
-func (a *app) top(ctx context.Context, f *topFlags) error {
-	t, err := a.Conn.Target()
-	if err != nil {
-		return err
-	}
-	c, err := a.Conn.REST(t)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (a *app) top(ctx context.Context, c *control.Client, f *topFlags) error {
 	was, err := c.Status(ctx)
 	if err != nil {
-		return connect.Reached(err, t.HTTP)
+		return err
 	}
 	ticker := time.NewTicker(f.interval)
 	defer ticker.Stop()
@@ -141,7 +131,7 @@ func (a *app) top(ctx context.Context, f *topFlags) error {
 		case err != nil && ctx.Err() != nil:
 			return interrupted(ctx, f)
 		case err != nil && !a.Streams.OutTerminal:
-			return connect.Reached(err, t.HTTP)
+			return err
 		case err != nil:
 			a.Warn("no response: %s", command.Message(err))
 			continue
