@@ -47,11 +47,10 @@ const afterFinish = `The nodes no longer trust the old CA, but its holder can pa
 Take a new backup: earlier ones restore the old CA.`
 
 func (a *app) caCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "ca", Short: "Show and replace the CA of joined nodes", Args: cobra.ArbitraryArgs, RunE: command.Group,
+	return command.ParentOf(&cobra.Command{
+		Use: "ca", Short: "Show and replace the CA of joined nodes",
 		Example: "  margay ca rotate\n  margay ca status --output raw\n  margay ca finish",
-	}
-	cmd.AddCommand(a.Conn.OnCluster(&cobra.Command{
+	}, a.Conn.OnCluster(&cobra.Command{
 		Use: "status", Short: "Show the trusted CAs and the progress of a rotation; --output raw prints their certificates",
 		Args: cobra.NoArgs, Example: command.Examples("ca status", "", "--output raw"),
 	}, func(ctx context.Context, c connect.Call) error {
@@ -79,7 +78,6 @@ connection. A node that is down gets the new CA from the others when it returns.
 	}, func(ctx context.Context, c connect.Call) error {
 		return a.changeCA(ctx, c.Client, c.Client.FinishCARotation, afterFinish)
 	}))
-	return cmd
 }
 
 func aboutCA(err error) error {

@@ -40,7 +40,7 @@ func Commands(base *family.Base, records *records.Printer, encoders *registries.
 }
 
 func (a *app) cacheCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "cache",
 		Short: "Create, list, change and delete caches, and list their keys",
 		Long: `A cache is a log that keeps the newest record of each key. Refer to it as NAME, NAMESPACE/NAME or
@@ -50,9 +50,5 @@ Names are ` + control.NameRule + `.
 
 To read and write keys, use margay put, get, del, incr, touch, watch and cache keys.`,
 		Example: command.Examples("cache", "create sessions --ttl 30m", "list"),
-		Args:    cobra.ArbitraryArgs,
-		RunE:    command.Group,
-	}
-	cmd.AddCommand(a.cacheKeysCommand())
-	return cmd
+	}, a.cacheKeysCommand())
 }

@@ -35,7 +35,12 @@ func Group(cmd *cobra.Command, args []string) error {
 
 // Parent returns a command that only has subcommands. It shows the examples of the first.
 func Parent(use, short string, children ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, Example: children[0].Example, Args: cobra.ArbitraryArgs, RunE: Group}
+	return ParentOf(&cobra.Command{Use: use, Short: short, Example: children[0].Example}, children...)
+}
+
+// ParentOf makes cmd a command that only has subcommands, and returns it. It keeps cmd's help.
+func ParentOf(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
+	cmd.Args, cmd.RunE = cobra.ArbitraryArgs, Group
 	cmd.AddCommand(children...)
 	return cmd
 }

@@ -20,7 +20,7 @@ import (
 )
 
 func (a *app) contextCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "context",
 		Short: "Choose the cluster that commands connect to",
 		Long: `A context holds a cluster's addresses and your credentials for it. It is stored in
@@ -28,12 +28,8 @@ $XDG_CONFIG_HOME/margay/contexts/NAME.yaml, readable only by its owner.
 Running ` + "`margay serve`" + ` writes one named local.`,
 		Example: `  margay context list
   margay context use local`,
-		Args: cobra.ArbitraryArgs,
-		RunE: command.Group,
-	}
-	cmd.AddCommand(a.contextListCommand(), a.contextUseCommand(), a.contextShowCommand(),
+	}, a.contextListCommand(), a.contextUseCommand(), a.contextShowCommand(),
 		a.contextAddCommand(), a.contextExportCommand(), a.contextRegistryCommand(), a.contextDeleteCommand())
-	return cmd
 }
 
 // contextView is a context without its secret.

@@ -22,7 +22,7 @@ import (
 )
 
 func (a *app) logCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "log",
 		Short: "Inspect and repair a node's data files",
 		Long: `DIR is a node's data directory, or the directory of one log or shard inside it. Only fetch and repair
@@ -30,11 +30,7 @@ change files, and they need the node to be stopped. The other commands also work
 last batches may appear partly written. Replay publishes the records of such files to a running site.`,
 		Example: `  margay log verify ~/.local/share/margay
   margay log dump DATA/shards/ID/0 --output json`,
-		Args: cobra.ArbitraryArgs,
-		RunE: command.Group,
-	}
-	cmd.AddCommand(a.logInspectCommand(), a.logVerifyCommand(), a.logDumpCommand(), a.logFetchCommand(), a.logRepairCommand(), a.logReplayCommand())
-	return cmd
+	}, a.logInspectCommand(), a.logVerifyCommand(), a.logDumpCommand(), a.logFetchCommand(), a.logRepairCommand(), a.logReplayCommand())
 }
 
 func (a *app) logInspectCommand() *cobra.Command {

@@ -49,10 +49,6 @@ func (a *app) collectionCommands(k collection) []*cobra.Command {
 	return commands
 }
 
-func (k collection) examples(lines ...string) string {
-	return "  margay " + k.preset + " " + strings.Join(lines, "\n  margay "+k.preset+" ")
-}
-
 // settings returns the settings that have flags. Only the given flags are sent; the rest keep the server's
 // default or the current value. The server does all other validation and reports all faults at once.
 func (k collection) settings() []control.LogSetting {
@@ -68,7 +64,7 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 		Use:         "create NAME",
 		Aliases:     []string{"add"},
 		Short:       "Create a " + k.preset + ", unless it exists with the given settings",
-		Example:     k.examples("create "+k.created[0], "create "+k.created[1]),
+		Example:     command.Examples(k.preset, "create "+k.created[0], "create "+k.created[1]),
 		Args:        cobra.ExactArgs(1),
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -124,7 +120,7 @@ func (a *app) logListCommand(k collection) *cobra.Command {
 		Use:     "list [[TENANT/]NAMESPACE]",
 		Aliases: []string{"ls"},
 		Short:   "List the " + k.preset + "s of a namespace (default: the context's)",
-		Example: k.examples("list", "list shop --output json"),
+		Example: command.Examples(k.preset, "list", "list shop --output json"),
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.Conn.WithNamespace(args, func(c *control.Client, tenant, namespace string) error {
@@ -186,7 +182,7 @@ func (a *app) logUpdateCommand(k collection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "update NAME",
 		Short:             "Change a " + k.preset + "'s settings; others keep their values",
-		Example:           k.examples("update "+k.name+" "+k.changed, "update "+k.name+" --fsync always --if-version 7"),
+		Example:           command.Examples(k.preset, "update "+k.name+" "+k.changed, "update "+k.name+" --fsync always --if-version 7"),
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.Conn.CompleteLogs(k.preset),
@@ -233,7 +229,7 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 		Use:               "delete NAME",
 		Aliases:           []string{"rm"},
 		Short:             "Delete a " + k.preset + " and all of its records",
-		Example:           k.examples("delete "+k.name, "rm shop/"+k.name+" --if-version 7"),
+		Example:           command.Examples(k.preset, "delete "+k.name, "rm shop/"+k.name+" --if-version 7"),
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.Conn.CompleteLogs(k.preset),

@@ -24,7 +24,7 @@ The ` + k.preset + ` stays in use, and loses nothing else. A standby follows aft
 
 The command succeeds only once every broker has confirmed. It stops if one has been down or behind
 for --timeout, and names it. It is safe to repeat.`,
-		Example:           k.examples("compact "+k.name, "compact shop/"+k.name+" --output json"),
+		Example:           command.Examples(k.preset, "compact "+k.name, "compact shop/"+k.name+" --output json"),
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.Conn.CompleteLogs(k.preset),

@@ -22,7 +22,7 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 	return &cobra.Command{
 		Use:               "info NAME",
 		Short:             "Show a " + k.preset + "'s settings, size and traffic, and each shard's offsets",
-		Example:           k.examples("info "+k.name, "info shop/"+k.name+" --output json"),
+		Example:           command.Examples(k.preset, "info "+k.name, "info shop/"+k.name+" --output json"),
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.Conn.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {

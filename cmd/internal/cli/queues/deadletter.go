@@ -20,7 +20,7 @@ import (
 )
 
 func (a *app) deadLetterCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "deadletter",
 		Short: "List, redeliver or discard a group's dead letters",
 		Long: `A message becomes a dead letter of a group if its last attempt fails or a consumer rejects it. With
@@ -28,11 +28,7 @@ func (a *app) deadLetterCommand() *cobra.Command {
 its reason, until it is redriven or discarded.`,
 		Example: `  margay deadletter list emails mailers
   margay deadletter redrive emails mailers --error SMTP --rate 10`,
-		Args: cobra.ArbitraryArgs,
-		RunE: command.Group,
-	}
-	cmd.AddCommand(a.records.Decodable(a.deadLetterListCommand()), a.deadLetterRedriveCommand(), a.deadLetterDiscardCommand())
-	return cmd
+	}, a.records.Decodable(a.deadLetterListCommand()), a.deadLetterRedriveCommand(), a.deadLetterDiscardCommand())
 }
 
 // letterFlags select dead letters.

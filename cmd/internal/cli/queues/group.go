@@ -23,7 +23,7 @@ import (
 )
 
 func (a *app) groupCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "group",
 		Short: "Manage the consumer groups of a queue",
 		Long: `A consumer group tracks which messages of a queue its consumers have processed. Every group receives
@@ -35,10 +35,7 @@ acknowledging it. If no group selects a message, it is kept for a later one, unl
 Streams that are stored on disk can have groups too.`,
 		Example: `  margay group create emails mailers --max-attempts 5
   margay group list emails`,
-		Args: cobra.ArbitraryArgs,
-		RunE: command.Group,
-	}
-	cmd.AddCommand(
+	},
 		a.groupCreateCommand(), a.groupListCommand(), a.groupInfoCommand(), a.groupUpdateCommand(), a.groupSeekCommand(),
 		a.groupChangeCommand("pause", "Pause a group's deliveries; messages in flight can still be settled", "is paused until `margay group resume`",
 			(*client.Group).Pause),
@@ -47,7 +44,6 @@ Streams that are stored on disk can have groups too.`,
 			(*client.Group).Reset),
 		a.groupChangeCommand("delete", "Delete a group and its state, and stop its consumers", "was deleted", (*client.Group).Delete),
 	)
-	return cmd
 }
 
 // withGroup runs do on a group, within --timeout.

@@ -41,7 +41,7 @@ func Commands(base *family.Base, records *records.Printer, encoders *registries.
 }
 
 func (a *app) queueCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "queue",
 		Short: "Create, list, change and delete queues, and inspect their messages",
 		Long: `A queue is a log that keeps each message until every consumer group has settled it. --unmatched says
@@ -57,9 +57,5 @@ deletes the oldest messages instead, as --max-age does. Each group counts those 
 To work with messages, use margay push, consume, work, group and deadletter, and margay queue peek,
 find, cancel, reschedule and purge.`,
 		Example: command.Examples("queue", "create emails --shards 4", "list"),
-		Args:    cobra.ArbitraryArgs,
-		RunE:    command.Group,
-	}
-	cmd.AddCommand(a.queuePeekCommand(), a.queueFindCommand(), a.queueCancelCommand(), a.queueRescheduleCommand(), a.queuePurgeCommand())
-	return cmd
+	}, a.queuePeekCommand(), a.queueFindCommand(), a.queueCancelCommand(), a.queueRescheduleCommand(), a.queuePurgeCommand())
 }

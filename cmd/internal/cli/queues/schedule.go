@@ -28,7 +28,7 @@ import (
 )
 
 func (a *app) scheduleCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "schedule",
 		Short: "Push a message onto a queue again and again, by a cron expression or an interval",
 		Long: `A schedule pushes a message at each of its ticks, exactly once and never early. The broker does so
@@ -38,17 +38,13 @@ The message's key is the schedule's name. Its headers margay-schedule and margay
 and the time at which it was due.`,
 		Example: `  margay schedule create reports nightly daily --cron '0 3 * * *' --zone Europe/Berlin
   margay schedule list reports`,
-		Args: cobra.ArbitraryArgs,
-		RunE: command.Group,
-	}
-	cmd.AddCommand(
+	},
 		a.scheduleCreateCommand(), a.scheduleListCommand(), a.scheduleInfoCommand(), a.scheduleUpdateCommand(),
 		a.scheduleAction("pause", "Stop a schedule's ticks", a.changeSchedule("is paused", (*client.Schedule).Pause)),
 		a.scheduleAction("resume", "Resume a schedule, without the ticks of its pause", a.changeSchedule("is running", (*client.Schedule).Resume)),
 		a.scheduleAction("run", "Push a schedule's message now, in addition to its ticks", a.runSchedule),
 		a.scheduleAction("delete", "Delete a schedule; its messages stay in the queue", a.deleteSchedule),
 	)
-	return cmd
 }
 
 // scheduleFunc is the work of a command on one schedule.

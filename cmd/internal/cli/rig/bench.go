@@ -41,7 +41,7 @@ type benchFlags struct {
 }
 
 func (a *app) benchCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "bench",
 		Short: "Measure throughput, latency and resource use",
 		Long: `Benchmark a node, or the storage engine alone. By default each command starts its own node in a
@@ -52,10 +52,7 @@ so they include the time that a stall delays later messages. Without it they are
 actual send time.`,
 		Example: `  margay bench pub
   margay bench latency --rate 5000 --clients 10`,
-		Args: cobra.ArbitraryArgs,
-		RunE: command.Group,
-	}
-	cmd.AddCommand(
+	},
 		a.benchLoadCommand(load.Pub, "Measure publish throughput", `Publish as fast as possible, with --in-flight unacknowledged messages per client, and count the
 acknowledgements. By default an acknowledgement means that the record is flushed to disk.`,
 			`  margay bench pub --clients 64 --in-flight 1
@@ -96,7 +93,6 @@ flight at a time.`,
   margay bench handle --rate 1000 --in-flight 100`),
 		a.benchStorageCommand(),
 	)
-	return cmd
 }
 
 func (a *app) benchLoadCommand(w load.Workload, short, long, example string) *cobra.Command {

@@ -88,10 +88,7 @@ leader:LOG/SHARD stands for the broker that leads a shard. No fault needs root.`
 // command returns a subcommand that resolves --dir and calls run with its own name and arguments.
 func (c *localCluster) command(use, short string, args cobra.PositionalArgs, run func(context.Context, string, []string) error, examples ...string) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Args: args}
-	for i, example := range examples {
-		examples[i] = "  margay cluster " + strings.TrimSpace(cmd.Name()+" "+example)
-	}
-	cmd.Example = strings.Join(examples, "\n")
+	cmd.Example = command.Examples("cluster "+cmd.Name(), examples...)
 	cmd.RunE = func(cmd *cobra.Command, names []string) (err error) {
 		if c.dir == "" {
 			if c.dir, err = contexts.ClusterDir(c.Process.Getenv); err != nil {

@@ -132,7 +132,7 @@ func configFailure(err error) error {
 }
 
 func (a *app) configCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "config",
 		Short: "Check or print a node's configuration",
 		Long: `The configuration of ` + "`margay serve`" + ` comes from three sources, each overriding the one before:
@@ -141,11 +141,7 @@ such as MARGAY_LIMITS_CONNECTIONS), and flags. A node does not start if a key is
 duplicated, or a value is invalid.`,
 		Example: `  margay config check --config margay.yaml
   margay config print --config margay.yaml`,
-		Args: cobra.ArbitraryArgs,
-		RunE: command.Group,
-	}
-	cmd.AddCommand(a.configCheckCommand(), a.configPrintCommand())
-	return cmd
+	}, a.configCheckCommand(), a.configPrintCommand())
 }
 
 func (a *app) configCheckCommand() *cobra.Command {

@@ -34,16 +34,12 @@ func Commands(base *family.Base, records *records.Printer, encoders *registries.
 }
 
 func (a *app) streamCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return command.ParentOf(&cobra.Command{
 		Use:   "stream",
 		Short: "Create, list, change and delete streams",
 		Long: `A stream is a log of records that subscribers read live or replay. Refer to it as NAME,
 NAMESPACE/NAME or TENANT/NAMESPACE/NAME; omitted parts come from the context.
 Names are ` + control.NameRule + `.`,
 		Example: command.Examples("stream", "create orders --shards 4", "list"),
-		Args:    cobra.ArbitraryArgs,
-		RunE:    command.Group,
-	}
-	cmd.AddCommand(a.streamCursorsCommand(), a.streamCursorDeleteCommand(), a.streamCursorSkipLostCommand())
-	return cmd
+	}, a.streamCursorsCommand(), a.streamCursorDeleteCommand(), a.streamCursorSkipLostCommand())
 }
