@@ -14,7 +14,6 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -115,9 +114,7 @@ func (a *app) changeCA(ctx context.Context, c *control.Client, begin func(contex
 		a.Warn("warning: the nodes that are down are still members, and can fetch the new CA's key. " +
 			"If one was stolen, remove it, finish this rotation, and rotate again.")
 	}
-	for line := range strings.SplitSeq(advice, "\n") {
-		a.Warn("%s", line)
-	}
+	a.Warn("%s", a.Lines(advice))
 	return nil
 }
 
@@ -145,13 +142,5 @@ func (a *app) printCA(s control.CAStatus) error {
 	if len(s.Away) > 0 {
 		lines = append(lines, "down, to follow on their return: "+strings.Join(s.Away, ", "))
 	}
-	if a.Format() != output.Text {
-		return a.PrintOutcome(s, strings.TrimSpace(s.PEM), "")
-	}
-	for _, line := range lines {
-		if err := a.Line("%s", line); err != nil {
-			return err
-		}
-	}
-	return nil
+	return a.PrintOutcome(s, strings.TrimSpace(s.PEM), strings.Join(lines, a.Lines("\n")))
 }

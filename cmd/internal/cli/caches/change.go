@@ -158,20 +158,18 @@ func (a *app) warnOfHistory(k *keyed) {
 }
 
 func (a *app) printDeleted(k *keyed, key string, version uint64, tombstone bool) error {
-	switch a.Format() {
-	case output.JSON:
-		v := viewWritten(key, version)
-		v.Deleted = true
-		return a.JSON(v)
-	case output.Raw:
-		return a.Line("%d", version)
-	case output.Text: // handled below
-	}
+	v := viewWritten(key, version)
+	v.Deleted = true
 	outcome := "deleted"
 	if tombstone {
 		outcome = "has a tombstone"
 	}
-	return a.Line("%s %s %s%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), outcome, a.Dim(fmt.Sprintf(" (version %d)", version)))
+	return a.PrintOutcome(v, human.Digits(version), a.writtenText(k, key, outcome, version))
+}
+
+// writtenText describes a change of key, which gave it the version.
+func (a *app) writtenText(k *keyed, key, outcome string, version uint64) string {
+	return fmt.Sprintf("%s %s %s%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), outcome, a.Dim(fmt.Sprintf(" (version %d)", version)))
 }
 
 // delPrefix has no overall timeout, only the client's per deletion: a cache can be large.
@@ -201,19 +199,11 @@ func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 		}
 		return f
 	}
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(struct {
-			Deleted int `json:"deleted"`
-		}{n})
-	case output.Raw:
-		return a.Line("%d", n)
-	case output.Text: // handled below
-	}
+	outcome := human.Count(n, "key") + " deleted"
 	if tombstones {
-		return a.Line("%s: %s written", a.Bold(k.name), human.Count(n, "tombstone"))
+		outcome = human.Count(n, "tombstone") + " written"
 	}
-	return a.Line("%s: %s deleted", a.Bold(k.name), human.Count(n, "key"))
+	return a.PrintOutcome(map[string]int{"deleted": n}, strconv.Itoa(n), a.Bold(k.name)+": "+outcome)
 }
 
 func (a *app) incrCommand() *cobra.Command {
@@ -271,16 +261,10 @@ func (a *app) incr(ctx context.Context, k *keyed, key string, delta int64, optio
 	if err != nil {
 		return k.aboutKey(ctx, err, key)
 	}
-	switch a.Format() {
-	case output.JSON:
-		v := viewWritten(key, version)
-		v.Sum = &sum
-		return a.JSON(v)
-	case output.Raw:
-		return a.Line("%d", sum)
-	case output.Text: // handled below
-	}
-	return a.Line("%s %s is %d%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), sum, a.Dim(fmt.Sprintf(" (version %d)", version)))
+	v := viewWritten(key, version)
+	v.Sum = &sum
+	raw := strconv.FormatInt(sum, 10)
+	return a.PrintOutcome(v, raw, a.writtenText(k, key, "is "+raw, version))
 }
 
 func (a *app) touchCommand() *cobra.Command {
@@ -320,12 +304,5 @@ func (a *app) touch(ctx context.Context, k *keyed, key string, ttl command.Durat
 	if err != nil {
 		return k.aboutKey(ctx, err, key)
 	}
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(viewWritten(key, version))
-	case output.Raw:
-		return a.Line("%d", version)
-	case output.Text: // handled below
-	}
-	return a.Line("%s %s %s%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), words, a.Dim(fmt.Sprintf(" (version %d)", version)))
+	return a.PrintOutcome(viewWritten(key, version), human.Digits(version), a.writtenText(k, key, words, version))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/records"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -172,12 +173,7 @@ func (a *app) countKeys(ctx context.Context, k *keyed, selectors []client.Select
 	if err != nil {
 		return k.about(err)
 	}
-	if a.Format() == output.JSON {
-		return a.JSON(struct {
-			Keys uint64 `json:"keys"`
-		}{n})
-	}
-	return a.Line("%d", n)
+	return a.PrintOutcome(map[string]uint64{"keys": n}, human.Digits(n), human.Digits(n))
 }
 
 // listKeys has no overall timeout, only the client's per page: a cache can be large, and its reader

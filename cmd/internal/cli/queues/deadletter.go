@@ -256,26 +256,17 @@ matches, and a dead letter that arrives after it stays.`,
 
 // counted prints how many messages an action affected.
 func (a *app) counted(q *queued, group, verb string, n uint64, thing, done string) error {
-	switch a.Format() {
-	case output.JSON:
-		v := map[string]any{"queue": q.full, verb: n}
-		if group != "" {
-			v["group"] = group
-		}
-		return a.JSON(v)
-	case output.Raw:
-		return a.Line("%d", n)
-	case output.Text: // handled below
-	}
-	of := q.name
+	document, of := map[string]any{"queue": q.full, verb: n}, q.name
 	if group != "" {
+		document["group"] = group
 		of = group + " of " + of
 	}
 	is := "are"
 	if n == 1 {
 		is = "is"
 	}
-	return a.Line("%s of %s %s %s", human.Count(int(n), thing), a.Bold(of), is, done) //nolint:gosec // fewer than there are messages
+	text := fmt.Sprintf("%s of %s %s %s", human.Count(int(n), thing), a.Bold(of), is, done) //nolint:gosec // fewer than there are messages
+	return a.PrintOutcome(document, human.Digits(n), text)
 }
 
 // letterWords describes why a message is a dead letter.

@@ -327,14 +327,8 @@ func (a *app) groupChangeCommand(verb, short, done string, do func(*client.Group
 }
 
 func (a *app) groupChanged(q *queued, g *client.Group, verb, done string) error {
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(map[string]string{"queue": q.full, "group": g.Name(), "done": verb})
-	case output.Raw:
-		return a.Raw([]byte(g.Name()))
-	case output.Text: // handled below
-	}
-	return a.Line("group %s of %s %s", a.Bold(g.Name()), q.name, done)
+	document := map[string]string{"queue": q.full, "group": g.Name(), "done": verb}
+	return a.PrintOutcome(document, g.Name(), fmt.Sprintf("group %s of %s %s", a.Bold(g.Name()), q.name, done))
 }
 
 // completeGroups offers the queues and, after a queue, its groups.

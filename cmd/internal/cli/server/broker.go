@@ -4,6 +4,7 @@ package server
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 
@@ -13,7 +14,6 @@ import (
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/output"
 	"margay.dev/node"
 )
 
@@ -93,12 +93,7 @@ func checkPeerTransport(cfg *config.Config) error {
 
 func (a *app) printBroker(name string, info node.Info, data string) error {
 	address := connect.Scheme + info.Address
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(map[string]any{"name": name, "address": address, "http": info.HTTP, "data": data, "pid": os.Getpid()})
-	case output.Raw:
-		return a.Raw([]byte(address))
-	default:
-		return a.Line("broker %s serves at %s, probes and metrics at %s, data in %s", name, a.Bold(address), info.HTTP, data)
-	}
+	document := map[string]any{"name": name, "address": address, "http": info.HTTP, "data": data, "pid": os.Getpid()}
+	text := fmt.Sprintf("broker %s serves at %s, probes and metrics at %s, data in %s", name, a.Bold(address), info.HTTP, data)
+	return a.PrintOutcome(document, address, text)
 }

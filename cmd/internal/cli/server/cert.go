@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -146,8 +145,6 @@ func (a *app) rotateCert(f *certFlags, names []string) error {
 	if err := a.PrintOutcome(map[string]string{"name": "ca", "certificate": file}, file, "wrote "+file); err != nil {
 		return err
 	}
-	for line := range strings.SplitSeq(advice, "\n") {
-		a.Warn("%s", line)
-	}
+	a.Warn("%s", a.Lines(advice))
 	return nil
 }

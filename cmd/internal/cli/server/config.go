@@ -167,25 +167,13 @@ func (a *app) configCheckCommand() *cobra.Command {
 					said++
 				}
 			}
-			switch a.Format() {
-			case output.JSON:
-				return a.JSON(map[string]any{"ok": true, "file": r.File, "settings": said, "ignored": nonNil(r.Unknown)})
-			case output.Raw:
-				return a.Raw([]byte("ok"))
-			default:
-				return a.Line("the configuration is valid: %d settings are set, %d are at their defaults", said, len(r.Settings)-said)
-			}
+			document := map[string]any{"ok": true, "file": r.File, "settings": said, "ignored": append([]string{}, r.Unknown...)}
+			text := fmt.Sprintf("the configuration is valid: %d settings are set, %d are at their defaults", said, len(r.Settings)-said)
+			return a.PrintOutcome(document, "ok", text)
 		},
 	}
 	f.define(cmd)
 	return cmd
-}
-
-func nonNil(s []string) []string {
-	if s == nil {
-		return []string{}
-	}
-	return s
 }
 
 func (a *app) configPrintCommand() *cobra.Command {

@@ -166,15 +166,8 @@ func (a *app) skipLost(ctx context.Context, c *client.Client, full, cursor strin
 		a.Note("cursor %s of %s is not before the earliest record in any shard; nothing was changed", cursor, full)
 	}
 	for _, s := range skipped {
-		switch a.Format() {
-		case output.JSON:
-			err = a.JSON(skippedView(s))
-		case output.Raw:
-			err = a.Line("%d/%d", s.Shard, s.To)
-		case output.Text:
-			err = a.Line("cursor %s of %s moved from offset %d to %d in shard %d", a.Bold(cursor), full, s.From, s.To, s.Shard)
-		}
-		if err != nil {
+		text := fmt.Sprintf("cursor %s of %s moved from offset %d to %d in shard %d", a.Bold(cursor), full, s.From, s.To, s.Shard)
+		if err := a.PrintOutcome(skippedView(s), fmt.Sprintf("%d/%d", s.Shard, s.To), text); err != nil {
 			return err
 		}
 	}
@@ -185,12 +178,6 @@ func (a *app) deleteCursor(ctx context.Context, c *client.Client, full, cursor s
 	if err := c.DeleteCursor(ctx, full, cursor); err != nil {
 		return aboutCursor(err, full, cursor)
 	}
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(map[string]string{"stream": full, "deleted": cursor})
-	case output.Raw:
-		return a.Raw([]byte(cursor))
-	case output.Text: // handled below
-	}
-	return a.Line("cursor %s of %s was deleted", a.Bold(cursor), full)
+	text := fmt.Sprintf("cursor %s of %s was deleted", a.Bold(cursor), full)
+	return a.PrintOutcome(map[string]string{"stream": full, "deleted": cursor}, cursor, text)
 }

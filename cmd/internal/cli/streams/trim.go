@@ -6,15 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -142,16 +141,8 @@ func (f *trimFlags) point(ctx context.Context, c *client.Client, stream string, 
 
 func (a *app) printTrimmed(stream string, done []client.Trimmed) error {
 	for _, d := range done {
-		var err error
-		switch a.Format() {
-		case output.JSON:
-			err = a.JSON(trimmedView{stream, d.Shard, d.Earliest})
-		case output.Raw:
-			err = a.Raw(strconv.AppendUint(nil, d.Earliest, 10))
-		case output.Text:
-			err = a.Line("shard %d begins at offset %d", d.Shard, d.Earliest)
-		}
-		if err != nil {
+		text := fmt.Sprintf("shard %d begins at offset %d", d.Shard, d.Earliest)
+		if err := a.PrintOutcome(trimmedView{stream, d.Shard, d.Earliest}, human.Digits(d.Earliest), text); err != nil {
 			return err
 		}
 	}

@@ -132,17 +132,12 @@ func (a *app) printLoss(stream string, lost []client.LostObject, skips client.Ho
 }
 
 func (a *app) printLostObject(o lostObjectView, records int) error {
-	if a.Format() == output.JSON {
-		return a.JSON(o)
-	}
-	if a.Format() == output.Raw {
-		return a.Raw([]byte(o.Name))
-	}
 	state := "missing"
 	if o.Damaged {
 		state = "damaged"
 	}
-	return a.Line("shard %d, %s from offset %d: %s is %s", o.Shard, human.Count(records, "record"), o.From, o.Name, state)
+	text := fmt.Sprintf("shard %d, %s from offset %d: %s is %s", o.Shard, human.Count(records, "record"), o.From, o.Name, state)
+	return a.PrintOutcome(o, o.Name, text)
 }
 
 // aboutLoss replaces the stock advice for errors, which is about publishes.

@@ -253,16 +253,14 @@ func (a *app) printRecovery(r control.Recovery) error {
 		return a.PrintOutcome(r, name, "")
 	}
 	for _, s := range r.Shards {
-		for _, line := range recoveryLines(control.RealName(name, r.Stream.KafkaName), s) {
-			if err := a.Line("%s", line); err != nil {
-				return err
-			}
+		if err := a.Line("%s", a.Lines(recoveryText(control.RealName(name, r.Stream.KafkaName), s))); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func recoveryLines(name string, s control.ShardRecovery) []string {
+func recoveryText(name string, s control.ShardRecovery) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "%s shard %d: ", name, s.Shard)
 	switch offsets := offsetRange(s.FromOffset, s.ToOffset); s.State {
@@ -287,7 +285,7 @@ func recoveryLines(name string, s control.ShardRecovery) []string {
 	if s.Aborted > 0 {
 		fmt.Fprintf(&text, "\n  this aborts %s", human.Count(s.Aborted, "unfinished Kafka transaction"))
 	}
-	return strings.Split(text.String(), "\n")
+	return text.String()
 }
 
 func offsetRange(from, to uint64) string {
