@@ -87,36 +87,26 @@ func (a *app) contextListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var rows [][]string
+			list := a.NewListing()
 			for _, name := range names {
 				c, err := store.Load(name)
 				if err != nil {
 					a.Warn("context %s: %v", name, err) // one broken file must not hide the others
 					continue
 				}
-				switch a.Format() {
-				case output.JSON:
-					err = a.JSON(viewContext(c, store.Path(name), name == current))
-				case output.Raw:
-					err = a.Raw([]byte(name))
-				default:
-					mark := " "
-					if name == current {
-						mark = "*"
-					}
-					rows = append(rows, []string{mark, name, strings.Join(c.Addresses, ","), c.HTTP})
+				mark := " "
+				if name == current {
+					mark = "*"
 				}
-				if err != nil {
+				row := []string{mark, name, strings.Join(c.Addresses, ","), c.HTTP}
+				if err := list.Add(viewContext(c, store.Path(name), name == current), name, row); err != nil {
 					return err
 				}
 			}
 			if len(names) == 0 {
 				a.Note("no contexts yet: `margay serve` writes one")
 			}
-			if len(rows) == 0 {
-				return nil
-			}
-			return a.Table([]string{"", "NAME", "BROKERS", "CONTROL PLANE"}, rows)
+			return list.End("", "NAME", "BROKERS", "CONTROL PLANE")
 		},
 	}
 }

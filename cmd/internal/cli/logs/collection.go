@@ -132,7 +132,7 @@ func (a *app) logListCommand(k collection) *cobra.Command {
 
 func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tenant, namespace string) error {
 	const pageSize = 1000
-	var rows [][]string
+	list := a.NewListing()
 	var usage map[string]*control.LogUsage
 	for cursor := ""; ; {
 		page, err := c.Logs(k.preset).List(cmd.Context(), tenant, namespace, cursor, pageSize)
@@ -147,17 +147,11 @@ func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tena
 		}
 		for i := range page.Items {
 			d := &page.Items[i]
-			switch u := usage[control.FullName(tenant, namespace, d.Name)]; a.Format() {
-			case output.JSON:
-				err = a.JSON(viewUsage(d, u))
-			case output.Raw:
-				err = a.Raw([]byte(d.Name))
-			case output.Text:
-				size, count := k.contents(u)
-				row := append([]string{control.RealName(d.Name, d.KafkaName), strconv.Itoa(d.Shards), d.Ack, d.Fsync, d.Storage, d.Keep}, k.bounds(d)...)
-				rows = append(rows, append(row, size, count, d.CreatedAt.Local().Format(time.DateTime)))
-			}
-			if err != nil {
+			u := usage[control.FullName(tenant, namespace, d.Name)]
+			size, count := k.contents(u)
+			row := append([]string{control.RealName(d.Name, d.KafkaName), strconv.Itoa(d.Shards), d.Ack, d.Fsync, d.Storage, d.Keep}, k.bounds(d)...)
+			row = append(row, size, count, d.CreatedAt.Local().Format(time.DateTime))
+			if err := list.Add(viewUsage(d, u), d.Name, row); err != nil {
 				return err
 			}
 		}
@@ -165,14 +159,11 @@ func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tena
 			break
 		}
 	}
-	if len(rows) == 0 {
-		if a.Format() == output.Text {
-			a.Note("no %ss in %s/%s; create one with `margay %s create NAME`", k.preset, tenant, namespace, k.preset)
-		}
-		return nil
+	if list.IsEmptyTable() {
+		a.Note("no %ss in %s/%s; create one with `margay %s create NAME`", k.preset, tenant, namespace, k.preset)
 	}
 	header := append([]string{"NAME", "SHARDS", "ACK", "FSYNC", "STORAGE", "KEEP"}, k.boundNames...)
-	return a.Table(append(header, "SIZE", strings.ToUpper(k.countName()), "CREATED"), rows)
+	return list.End(append(header, "SIZE", strings.ToUpper(k.countName()), "CREATED")...)
 }
 
 func (a *app) logUpdateCommand(k collection) *cobra.Command {

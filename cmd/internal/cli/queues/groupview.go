@@ -30,14 +30,8 @@ func (a *app) listGroups(all []*client.GroupInfo) error {
 	if throttles {
 		heading = append(heading, "THROTTLE")
 	}
-	var rows [][]string
+	list := a.NewListing()
 	for _, g := range all {
-		if a.Format() != output.Text {
-			if err := a.printGroup(g); err != nil {
-				return err
-			}
-			continue
-		}
 		row := []string{
 			g.Name, human.Estimate(g.Ready, g.Exact), human.Digits(g.InFlight), human.Estimate(g.Delayed, g.Exact), human.Digits(g.Dead), age(g.Oldest),
 			strconv.Itoa(len(g.Consumers)), heldUp(g),
@@ -51,12 +45,11 @@ func (a *app) listGroups(all []*client.GroupInfo) error {
 		if throttles {
 			row = append(row, g.Config.Throttle.String())
 		}
-		rows = append(rows, row)
+		if err := list.Add(api.GroupDocument(g), g.Name, row); err != nil {
+			return err
+		}
 	}
-	if len(rows) == 0 {
-		return nil
-	}
-	return a.Table(heading, rows)
+	return list.End(heading...)
 }
 
 func filterCell(f *client.KeyFilter) string {

@@ -50,26 +50,20 @@ command lists the others, names that queue, and fails.`,
 }
 
 func (a *app) listSchedules(ctx context.Context, q *queued) error {
-	var rows [][]string
+	list := a.NewListing()
 	for x, err := range q.Schedules(ctx, "") {
 		if err != nil {
 			return q.about(err)
 		}
 		warn.OfCron(a.Terminal, &a.schedules, q.name, x.Name, x.Config.Cron)
-		if a.Format() == output.Text {
-			rows = append(rows, a.scheduleRow(&x))
-		} else if err := a.PrintOutcome(viewSchedule(&x), x.Name, ""); err != nil {
+		if err := list.Add(viewSchedule(&x), x.Name, a.scheduleRow(&x)); err != nil {
 			return err
 		}
 	}
-	switch {
-	case a.Format() != output.Text:
-		return nil
-	case len(rows) == 0:
+	if list.IsEmptyTable() {
 		a.Note("%s has no schedules; create one with `margay schedule create`", q.name)
-		return nil
 	}
-	return a.Table([]string{"SCHEDULE", "WHEN", "NEXT", "LAST", "STATE"}, rows)
+	return list.End("SCHEDULE", "WHEN", "NEXT", "LAST", "STATE")
 }
 
 func (a *app) scheduleRow(x *client.ScheduleInfo) []string {
@@ -109,23 +103,17 @@ func (a *app) listAllSchedules(ctx context.Context, c *control.Client, tenant, n
 }
 
 func (a *app) printSummaries(all []control.ScheduleSummary) error {
-	var rows [][]string
+	list := a.NewListing()
 	for i := range all {
 		s := &all[i]
 		warn.OfCron(a.Terminal, &a.schedules, s.Queue, s.Name, s.Cron)
-		if a.Format() != output.Text {
-			if err := a.PrintOutcome(s, s.Queue+" "+s.Name, ""); err != nil {
-				return err
-			}
-			continue
-		}
-		rows = append(rows, append([]string{s.Queue}, a.scheduleRow(&client.ScheduleInfo{
+		row := append([]string{s.Queue}, a.scheduleRow(&client.ScheduleInfo{
 			Name: s.Name, Config: client.ScheduleConfig{Cron: s.Cron, Zone: s.Zone, Every: time.Duration(s.Every)},
 			Paused: s.Paused, Next: s.Next.Local(), Last: s.Last.Local(), Problem: s.Problem,
-		})...))
+		})...)
+		if err := list.Add(s, s.Queue+" "+s.Name, row); err != nil {
+			return err
+		}
 	}
-	if len(rows) == 0 {
-		return nil
-	}
-	return a.Table([]string{"QUEUE", "SCHEDULE", "WHEN", "NEXT", "LAST", "STATE"}, rows)
+	return list.End("QUEUE", "SCHEDULE", "WHEN", "NEXT", "LAST", "STATE")
 }

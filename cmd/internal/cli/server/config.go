@@ -198,27 +198,15 @@ func (a *app) configPrintCommand() *cobra.Command {
 }
 
 func (a *app) printSettings(r *config.Result) error {
-	var rows [][]string
+	list := a.NewListing()
 	for _, s := range r.Settings {
-		var err error
-		switch a.Format() {
-		case output.JSON:
-			err = a.JSON(s)
-		case output.Raw:
-			err = a.Raw([]byte(s.Path + "=" + s.Value))
-		default:
-			from := s.From
-			if s.Line > 0 {
-				from += ":" + strconv.Itoa(s.Line)
-			}
-			rows = append(rows, []string{s.Path, output.Show([]byte(s.Value)), from})
+		from := s.From
+		if s.Line > 0 {
+			from += ":" + strconv.Itoa(s.Line)
 		}
-		if err != nil {
+		if err := list.Add(s, s.Path+"="+s.Value, []string{s.Path, output.Show([]byte(s.Value)), from}); err != nil {
 			return err
 		}
 	}
-	if rows == nil {
-		return nil
-	}
-	return a.Table([]string{"KEY", "VALUE", "FROM"}, rows)
+	return list.End("KEY", "VALUE", "FROM")
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,7 +15,6 @@ import (
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
 )
 
@@ -107,39 +105,26 @@ func (a *app) listCursors(ctx context.Context, c *client.Client, full string) er
 	if err != nil {
 		return fmt.Errorf("cursors of %s: %w", full, err)
 	}
-	var rows [][]string
+	list := a.NewListing()
 	for _, x := range all {
 		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, x.Lag, x.Held, human.UTC(x.Updated)}
-		switch a.Format() {
-		case output.JSON:
-			err = a.JSON(v)
-		case output.Raw:
-			err = a.Raw([]byte(v.Name))
-		case output.Text:
-			held := "-"
-			if v.Held {
-				held = "open"
-			}
-			updated := x.Updated.Local().Format(time.DateTime)
-			if x.Updated.IsZero() { // the shard was added since
-				updated = "-"
-			}
-			rows = append(rows, []string{
-				v.Name, strconv.FormatUint(uint64(v.Shard), 10), strconv.FormatUint(v.Offset, 10),
-				strconv.FormatUint(v.Behind, 10), held, updated,
-			})
+		held := "-"
+		if v.Held {
+			held = "open"
 		}
-		if err != nil {
+		updated := x.Updated.Local().Format(time.DateTime)
+		if x.Updated.IsZero() { // the shard was added since
+			updated = "-"
+		}
+		row := []string{v.Name, fmt.Sprint(v.Shard), human.Digits(v.Offset), human.Digits(v.Behind), held, updated}
+		if err := list.Add(v, v.Name, row); err != nil {
 			return err
 		}
 	}
-	if len(all) == 0 && a.Format() == output.Text {
+	if list.IsEmptyTable() {
 		a.Note("%s has no durable subscriptions; create one with `margay sub STREAM --durable NAME`", full)
 	}
-	if len(rows) == 0 {
-		return nil
-	}
-	return a.Table([]string{"CURSOR", "SHARD", "OFFSET", "BEHIND", "HELD", "UPDATED"}, rows)
+	return list.End("CURSOR", "SHARD", "OFFSET", "BEHIND", "HELD", "UPDATED")
 }
 
 func aboutCursor(err error, full, cursor string) error {

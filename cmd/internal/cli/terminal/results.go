@@ -26,6 +26,36 @@ func (term *Terminal) PrintOutcome(document any, raw, text string) error {
 	}
 }
 
+// Listing prints a list of results. JSON and raw output show each result at once. Text output is a
+// table, which waits for [Listing.End].
+type Listing struct {
+	term *Terminal
+	rows [][]string
+}
+
+// NewListing begins a list of results.
+func (term *Terminal) NewListing() *Listing { return &Listing{term: term} }
+
+// Add prints the form of one result that --output selects, or keeps its row for the table.
+func (l *Listing) Add(document any, raw string, row []string) error {
+	if l.term.Format() != output.Text {
+		return l.term.PrintOutcome(document, raw, "")
+	}
+	l.rows = append(l.rows, row)
+	return nil
+}
+
+// IsEmptyTable reports whether the output is text, and no result has been added.
+func (l *Listing) IsEmptyTable() bool { return l.term.Format() == output.Text && len(l.rows) == 0 }
+
+// End prints the table, unless it has no rows.
+func (l *Listing) End(heading ...string) error {
+	if len(l.rows) == 0 {
+		return nil
+	}
+	return l.term.Table(heading, l.rows)
+}
+
 // PrintItems prints a table, one JSON object a line, or the table's rows separated by tabs.
 func PrintItems[T any](term *Terminal, items []T, header string, row func(T) []any) (err error) {
 	var rows [][]string
