@@ -4,8 +4,6 @@ package caches
 
 import (
 	"context"
-	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,7 +16,6 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/lines"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -181,14 +178,8 @@ func (a *app) putLines(cmd *cobra.Command, args []string, input *publish.LineFla
 		return err
 	}
 	defer k.c.Close()
-	var acked atomic.Uint64
-	began := time.Now()
-	stop := a.Progress(func() string {
-		return fmt.Sprintf("%d keys acknowledged, %v", acked.Load(), time.Since(began).Round(time.Second))
-	})
-	defer stop()
 	mode, split := a.source.PairLines(input)
-	_, err = lines.Publish(cmd.Context(), a.Streams.In, &acked, lines.Config[putAck]{
+	return publish.RunLines(cmd.Context(), a.source, control.PresetCache, k.name, lines.Config[putAck]{
 		Send: func(ctx context.Context, line []byte) (func(context.Context) (putAck, error), error) {
 			key, value, err := split(line)
 			if err != nil {
@@ -205,12 +196,6 @@ func (a *app) putLines(cmd *cobra.Command, args []string, input *publish.LineFla
 			}, nil
 		},
 		Acked: func(line uint64, p putAck) error { return a.printPut(line, p.key, p.ack) },
-		Mode:  mode, MaxLine: batch.MaxRecord, Window: publish.LinesInFlight, Grace: publish.ResponseGrace,
+		Mode:  mode,
 	})
-	stop()
-	if err != nil {
-		return publish.LinesFailure(err, control.PresetCache, k.name)
-	}
-	a.Note("stored %d keys in %v", acked.Load(), time.Since(began).Round(time.Millisecond))
-	return nil
 }

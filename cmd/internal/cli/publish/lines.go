@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// LinesInFlight bounds the unacknowledged lines. The client's buffer bounds their bytes.
-	LinesInFlight = 64 << 10
+	// linesInFlight bounds the unacknowledged lines. The client's buffer bounds their bytes.
+	linesInFlight = 64 << 10
 	// ResponseGrace is how long an interrupted `pub --lines` waits for responses in flight.
 	ResponseGrace = 5 * time.Second
 )
@@ -28,7 +28,6 @@ const (
 // LineWriter is where `pub --lines` and `push --lines` send their records and report the results.
 type LineWriter struct {
 	Preset, Name string
-	Things       string // the plural noun for the records
 	Send         func(context.Context, client.Record) (wait func(context.Context) (client.Ack, error))
 	Acked        func(line uint64, ack client.Ack) error
 }
@@ -36,14 +35,8 @@ type LineWriter struct {
 // PublishLines sends a record for each line of standard input to w. Its error reports which lines
 // were stored.
 func (src *Source) PublishLines(ctx context.Context, f *Flags, r *Recipe, w *LineWriter) error {
-	var acked atomic.Uint64
-	began := time.Now()
-	stop := src.term.Progress(func() string {
-		return fmt.Sprintf("%d %s acknowledged, %v", acked.Load(), w.Things, time.Since(began).Round(time.Second))
-	})
-	defer stop()
 	mode, inspect := src.recordLines(f)
-	_, err := lines.Publish(ctx, src.term.Streams.In, &acked, lines.Config[client.Ack]{
+	return RunLines(ctx, src, w.Preset, w.Name, lines.Config[client.Ack]{
 		Send: func(ctx context.Context, line []byte) (func(context.Context) (client.Ack, error), error) {
 			inspect(line)
 			rec, err := r.Record(line)
@@ -53,15 +46,31 @@ func (src *Source) PublishLines(ctx context.Context, f *Flags, r *Recipe, w *Lin
 			return w.Send(ctx, rec), nil
 		},
 		Acked: w.Acked,
-		Mode:  mode, MaxLine: batch.MaxRecord, Window: LinesInFlight, Grace: ResponseGrace,
+		Mode:  mode,
 	})
+}
+
+// RunLines passes each line of standard input to cfg.Send, and shows the progress. It sets the limits
+// in cfg. Its error reports which lines were stored in the log.
+func RunLines[A any](ctx context.Context, src *Source, preset, log string, cfg lines.Config[A]) error {
+	cfg.MaxLine, cfg.Window, cfg.Grace = batch.MaxRecord, linesInFlight, ResponseGrace
+	var acked atomic.Uint64
+	began := time.Now()
+	stop := src.term.Progress(func() string {
+		return fmt.Sprintf("%d %s acknowledged, %v", acked.Load(), recordNouns[preset], time.Since(began).Round(time.Second))
+	})
+	defer stop()
+	_, err := lines.Publish(ctx, src.term.Streams.In, &acked, cfg)
 	stop()
 	if err != nil {
-		return LinesFailure(err, w.Preset, w.Name)
+		return linesFailure(err, preset, log)
 	}
-	src.term.Note("stored %d %s in %v", acked.Load(), w.Things, time.Since(began).Round(time.Millisecond))
+	src.term.Note("stored %d %s in %v", acked.Load(), recordNouns[preset], time.Since(began).Round(time.Millisecond))
 	return nil
 }
+
+// recordNouns has the plural noun for the records of each preset.
+var recordNouns = map[string]string{control.PresetStream: "records", control.PresetCache: "keys", control.PresetQueue: "messages"}
 
 // lookAgain holds the advice for lines whose outcome is unknown.
 var lookAgain = map[string]string{
@@ -70,9 +79,9 @@ var lookAgain = map[string]string{
 	control.PresetQueue:  "look for the unknown lines with `margay queue find QUEUE` before you resend them; duplicates are processed twice",
 }
 
-// LinesFailure reports which lines were stored. Without that, a script could only start over and
+// linesFailure reports which lines were stored. Without that, a script could only start over and
 // store them twice.
-func LinesFailure(err error, preset, name string) error {
+func linesFailure(err error, preset, name string) error {
 	stopped, ok := errors.AsType[*lines.Error](err)
 	if !ok {
 		return err

@@ -130,7 +130,7 @@ func (a *app) push(cmd *cobra.Command, args []string, f *messageFlags) error {
 	defer q.c.Close()
 	if f.Lines {
 		return a.source.PublishLines(cmd.Context(), &f.Flags, recipe, &publish.LineWriter{
-			Preset: control.PresetQueue, Name: q.name, Things: "messages", Acked: a.printPushed,
+			Preset: control.PresetQueue, Name: q.name, Acked: a.printPushed,
 			Send: func(ctx context.Context, rec client.Record) func(context.Context) (client.Ack, error) {
 				return q.PushAsync(ctx, rec, options...).Wait
 			},

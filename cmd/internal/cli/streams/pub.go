@@ -81,7 +81,7 @@ func (a *app) pub(cmd *cobra.Command, args []string, f *publish.Flags) error {
 	p := c.Publisher(full)
 	if f.Lines {
 		return a.source.PublishLines(cmd.Context(), f, recipe, &publish.LineWriter{
-			Preset: control.PresetStream, Name: name, Things: "records", Acked: a.printAck,
+			Preset: control.PresetStream, Name: name, Acked: a.printAck,
 			Send: func(ctx context.Context, rec client.Record) func(context.Context) (client.Ack, error) {
 				return p.PublishAsync(ctx, rec).Wait
 			},
