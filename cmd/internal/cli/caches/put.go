@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/records"
@@ -90,12 +89,12 @@ func (f *putFlags) options(given func(flag string) bool) ([]client.PutOption, er
 	if given("ttl") {
 		options = append(options, life(f.ttl))
 	}
-	for _, h := range f.headers {
-		name, value, err := arg.Header(h)
-		if err != nil {
-			return nil, exit.Misuse("--header: %w", err)
-		}
-		options = append(options, client.Headers(client.Header{Key: name, Value: []byte(value)}))
+	headers, err := publish.ParseHeaders(f.headers...)
+	if err != nil {
+		return nil, err
+	}
+	for _, h := range headers {
+		options = append(options, client.Headers(h))
 	}
 	return options, f.input.Check(f.lines)
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/exit"
@@ -38,7 +37,7 @@ type Flags struct {
 // Recipe builds a record from a value, according to the flags.
 type Recipe struct {
 	key     []byte
-	keyFrom arg.KeyFunc
+	keyFrom keyFunc
 	headers []client.Header
 	delay   time.Duration
 	ttl     time.Duration
@@ -66,18 +65,14 @@ func (src *Source) NewRecipe(f *Flags, given func(flag string) bool) (*Recipe, e
 		}
 		r.key = []byte(f.Key) // --key "" is an empty key, which is not "no key"
 	}
+	var err error
 	if f.KeyFrom != "" {
-		var err error
-		if r.keyFrom, err = arg.ParseKeyFrom(f.KeyFrom); err != nil {
+		if r.keyFrom, err = parseKeyFrom(f.KeyFrom); err != nil {
 			return nil, exit.Misuse("--key-from: %w", err)
 		}
 	}
-	for _, h := range f.Headers {
-		name, value, err := arg.Header(h)
-		if err != nil {
-			return nil, exit.Misuse("--header: %w", err)
-		}
-		r.headers = append(r.headers, client.Header{Key: name, Value: []byte(value)})
+	if r.headers, err = ParseHeaders(f.Headers...); err != nil {
+		return nil, err
 	}
 	if given("ttl") && r.ttl == 0 {
 		r.options = append(r.options, client.NoTTL())
@@ -86,6 +81,19 @@ func (src *Source) NewRecipe(f *Flags, given func(flag string) bool) (*Recipe, e
 		return nil, exit.Misuse("--ttl %v must be longer than --delay %v, or the record expires before it is delivered", &f.TTL, &f.Delay)
 	}
 	return r, nil
+}
+
+// ParseHeaders parses values of --header. It splits NAME=VALUE at the first "=". An empty value is a
+// value; an empty name is refused.
+func ParseHeaders(given ...string) (headers []client.Header, _ error) {
+	for _, text := range given {
+		name, value, ok := strings.Cut(text, "=")
+		if !ok || name == "" {
+			return nil, exit.Misuse("--header: header %q: want NAME=VALUE", text)
+		}
+		headers = append(headers, client.Header{Key: name, Value: []byte(value)})
+	}
+	return headers, nil
 }
 
 // once applies the flags that concern a single record.

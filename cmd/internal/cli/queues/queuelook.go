@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/records"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -58,11 +58,11 @@ func (f *lookFlags) options(given func(flag string) bool) ([]client.FindOption, 
 		options = append(options, s)
 	}
 	if given("header") {
-		name, value, err := arg.Header(f.header)
+		headers, err := publish.ParseHeaders(f.header)
 		if err != nil {
-			return nil, exit.Misuse("--header: %w", err)
+			return nil, err
 		}
-		options = append(options, client.WithHeader(name, []byte(value)))
+		options = append(options, client.WithHeader(headers[0].Key, headers[0].Value))
 	}
 	return options, nil
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/records"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
@@ -105,21 +105,15 @@ func (f *scheduleFlags) define(flags *pflag.FlagSet) {
 }
 
 // check refuses what is wrong whatever the schedule is now.
-func (f *scheduleFlags) check(flags *pflag.FlagSet) error {
+func (f *scheduleFlags) check(flags *pflag.FlagSet) (err error) {
 	switch {
 	case flags.Changed("every") && (flags.Changed("cron") || flags.Changed("zone")):
 		return exit.Misuse("--every cannot be used with --cron or --zone")
 	case f.priority > batch.MaxPriority:
 		return exit.Misuse("--priority %d: want 0 to %d", f.priority, batch.MaxPriority)
 	}
-	for _, h := range f.headers {
-		name, value, err := arg.Header(h)
-		if err != nil {
-			return exit.Misuse("--header: %w", err)
-		}
-		f.parsed = append(f.parsed, client.Header{Key: name, Value: []byte(value)})
-	}
-	return nil
+	f.parsed, err = publish.ParseHeaders(f.headers...)
+	return err
 }
 
 // apply changes the settings that the command line gives.

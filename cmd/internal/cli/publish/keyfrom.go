@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package arg parses the values of --header and --key-from.
-package arg
+package publish
 
 import (
 	"bytes"
@@ -15,25 +14,16 @@ import (
 	"strings"
 )
 
-// Header splits NAME=VALUE at the first "=". An empty value is a value; an empty name is refused.
-func Header(s string) (name, value string, err error) {
-	name, value, ok := strings.Cut(s, "=")
-	if !ok || name == "" {
-		return "", "", fmt.Errorf("header %q: want NAME=VALUE", s)
-	}
-	return name, value, nil
-}
+// keyFunc takes a record's key out of its value. The key may alias the value.
+type keyFunc func(value []byte) ([]byte, error)
 
-// KeyFunc takes a record's key out of its value. The key may alias the value.
-type KeyFunc func(value []byte) ([]byte, error)
-
-// ErrNoKey reports that the rule finds no key in a value. It is an error, because a record without
+// errNoKey reports that the rule finds no key in a value. It is an error, because a record without
 // its key would go to another shard and lose its order.
-var ErrNoKey = errors.New("no key found")
+var errNoKey = errors.New("no key found")
 
-// ParseKeyFrom reads the value of --key-from: "re:REGEXP" takes the first group (the whole match when
+// parseKeyFrom reads the value of --key-from: "re:REGEXP" takes the first group (the whole match when
 // there is no group), "json:/POINTER" takes the string, number or boolean that the pointer names.
-func ParseKeyFrom(s string) (KeyFunc, error) {
+func parseKeyFrom(s string) (keyFunc, error) {
 	kind, rule, _ := strings.Cut(s, ":")
 	switch kind {
 	case "re":
@@ -44,7 +34,7 @@ func ParseKeyFrom(s string) (KeyFunc, error) {
 	return nil, fmt.Errorf("key rule %q: want re:REGEXP or json:/POINTER", s)
 }
 
-func fromRegexp(rule string) (KeyFunc, error) {
+func fromRegexp(rule string) (keyFunc, error) {
 	if rule == "" {
 		return nil, errors.New(`key rule "re:": the expression is empty`)
 	}
@@ -59,14 +49,14 @@ func fromRegexp(rule string) (KeyFunc, error) {
 	return func(value []byte) ([]byte, error) {
 		at := re.FindSubmatchIndex(value)
 		if at == nil || at[2*group] < 0 {
-			return nil, fmt.Errorf("re:%s: %w", rule, ErrNoKey)
+			return nil, fmt.Errorf("re:%s: %w", rule, errNoKey)
 		}
 		return value[at[2*group]:at[2*group+1]], nil
 	}, nil
 }
 
 // fromPointer follows RFC 6901.
-func fromPointer(rule string) (KeyFunc, error) {
+func fromPointer(rule string) (keyFunc, error) {
 	pointer := jsontext.Pointer(rule)
 	if !pointer.IsValid() {
 		return nil, fmt.Errorf("key rule json:%s: a JSON pointer must start with /, and ~ must be followed by 0 (for ~) or 1 (for /)", rule)
@@ -104,7 +94,7 @@ func follow(value []byte, path []string) ([]byte, error) {
 	case '{', '[':
 		return nil, errors.New("the JSON pointer selects an object or array, want a string, number or boolean")
 	case 'n':
-		return nil, fmt.Errorf("the JSON pointer selects null: %w", ErrNoKey)
+		return nil, fmt.Errorf("the JSON pointer selects null: %w", errNoKey)
 	}
 	// Numbers keep the digits they were written with: 1.0 and 1 stay different keys, and no large
 	// number is rounded.
@@ -120,7 +110,7 @@ func descend(at json.RawMessage, step string) (json.RawMessage, error) {
 		}
 		next, ok := object[step]
 		if !ok {
-			return nil, fmt.Errorf("no member %q: %w", step, ErrNoKey)
+			return nil, fmt.Errorf("no member %q: %w", step, errNoKey)
 		}
 		return next, nil
 	case '[':
@@ -130,9 +120,9 @@ func descend(at json.RawMessage, step string) (json.RawMessage, error) {
 		}
 		i, err := strconv.ParseUint(step, 10, 31)
 		if err != nil || step != strconv.FormatUint(i, 10) || int(i) >= len(array) {
-			return nil, fmt.Errorf("no element %q: %w", step, ErrNoKey)
+			return nil, fmt.Errorf("no element %q: %w", step, errNoKey)
 		}
 		return array[i], nil
 	}
-	return nil, fmt.Errorf("cannot look up %q in a JSON value that is not an object or array: %w", step, ErrNoKey)
+	return nil, fmt.Errorf("cannot look up %q in a JSON value that is not an object or array: %w", step, errNoKey)
 }

@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package arg_test
+package publish
 
 import (
 	"errors"
 	"testing"
-
-	"margay.dev/cmd/internal/arg"
 )
 
 func TestKeyFrom(t *testing.T) {
@@ -31,9 +29,9 @@ func TestKeyFrom(t *testing.T) {
 		{`json:/id`, `{"id":""}`, ""},
 	}
 	for _, test := range tests {
-		key, err := arg.ParseKeyFrom(test.rule)
+		key, err := parseKeyFrom(test.rule)
 		if err != nil {
-			t.Errorf("ParseKeyFrom(%q): %v", test.rule, err)
+			t.Errorf("parseKeyFrom(%q): %v", test.rule, err)
 			continue
 		}
 		got, err := key([]byte(test.value))
@@ -63,12 +61,12 @@ func TestKeyFromFindsNothing(t *testing.T) {
 		{`json:/id`, `{"id":1} {"id":2}`, false},
 	}
 	for _, test := range tests {
-		key, err := arg.ParseKeyFrom(test.rule)
+		key, err := parseKeyFrom(test.rule)
 		if err != nil {
-			t.Fatalf("ParseKeyFrom(%q): %v", test.rule, err)
+			t.Fatalf("parseKeyFrom(%q): %v", test.rule, err)
 		}
 		got, err := key([]byte(test.value))
-		if err == nil || errors.Is(err, arg.ErrNoKey) != test.noKey {
+		if err == nil || errors.Is(err, errNoKey) != test.noKey {
 			t.Errorf("%s of %s = %q, %v; want an error, no key = %t", test.rule, test.value, got, err, test.noKey)
 		}
 	}
@@ -76,8 +74,8 @@ func TestKeyFromFindsNothing(t *testing.T) {
 
 func TestKeyFromRefusesRules(t *testing.T) {
 	for _, rule := range []string{"", "re:", "re", "re:(", "re:(a)(b)", "json:id", "json:/a~", "json:/a~2b", "csv:1", "RE:x"} {
-		if _, err := arg.ParseKeyFrom(rule); err == nil {
-			t.Errorf("ParseKeyFrom(%q): want an error", rule)
+		if _, err := parseKeyFrom(rule); err == nil {
+			t.Errorf("parseKeyFrom(%q): want an error", rule)
 		}
 	}
 }
