@@ -111,9 +111,7 @@ func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *loc
 	// A tenth of the TTL is the client's margin, so SIGKILL still precedes the key's expiry.
 	c := &work.Command{Argv: argv, Grace: time.Duration(f.ttl) / 10, Stdout: a.Streams.Out, Stderr: a.Streams.Err}
 	c.Keeper = a.Process.Keeper
-	if a.Process.Environ != nil {
-		c.Env = a.Process.Environ()
-	}
+	c.Env = a.Process.Environment()
 	if err = c.Check(); err != nil {
 		return false, exit.Misuse("the lock was not taken: %w", err)
 	}

@@ -94,6 +94,14 @@ func (p *Process) Build() BuildVersion {
 	return v
 }
 
+// Environment returns all of the environment, or nil if the process has none.
+func (p *Process) Environment() []string {
+	if p.Environ == nil {
+		return nil
+	}
+	return p.Environ()
+}
+
 // Self is how a user can call this binary again: by its bare name when that finds this very file, by its
 // path otherwise (`go run` and fresh builds are not on the PATH).
 func (p *Process) Self() string {

@@ -146,9 +146,7 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 	c := &work.Command{Argv: argv, Within: time.Duration(f.within), Postpones: f.postpone > 0, Stdout: shared(a.Streams.Out), Stderr: shared(a.Streams.Err)}
 	c.Keeper, c.Stopping = a.Process.Keeper, ctx.Done()
 	defer c.Close()
-	if a.Process.Environ != nil {
-		c.Env = work.Without(a.Process.Environ())
-	}
+	c.Env = work.Without(a.Process.Environment())
 	if a.Format() == output.JSON {
 		c.Stdout = c.Stderr
 	}

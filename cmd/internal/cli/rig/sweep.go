@@ -50,7 +50,7 @@ See docs/guide/testing.md.`,
 				cfg.Seed = rand.Uint64N(1e6)
 			}
 			cfg.Binary = child.Self(a.Process.Executable)
-			cfg.Test, cfg.Environ = args, a.environ()
+			cfg.Test, cfg.Environ = args, a.Process.Environment()
 			cfg.Duration = time.Duration(minutes * float64(time.Minute))
 			if err := cfg.Validate(); err != nil {
 				return exit.Misuse("%w", err)
@@ -78,14 +78,6 @@ See docs/guide/testing.md.`,
 	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs of failed trials (default: a temporary one)")
 	flags.StringVar(&junitFile, "junit", "", junitUsage)
 	return cmd
-}
-
-// environ returns the environment with which the user has started this process.
-func (a *app) environ() []string {
-	if a.Process.Environ == nil {
-		return nil
-	}
-	return a.Process.Environ()
 }
 
 // prepareOutputs creates a run's directory, and checks its JUnit file, which may be in there. Either may be empty.

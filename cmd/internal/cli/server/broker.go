@@ -45,13 +45,9 @@ saved catalog if the control plane is unreachable. Probes and metrics are at ` +
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			load, err := a.configuration(cmd, &f)
+			r, load, err := a.configuration(cmd, &f)
 			if err != nil {
 				return err
-			}
-			r, err := load()
-			if err != nil {
-				return configFailure(err)
 			}
 			if err := checkMembership(r.Config); err != nil {
 				return err

@@ -57,22 +57,19 @@ func (f *configFlags) define(cmd *cobra.Command) {
 // given returns the settings on the command line, in the order in which they apply.
 func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 	var given []config.Flag
-	for _, own := range slices.Concat(ownFlags, brokerFlags) {
-		if fl := flags.Lookup(own.name); fl != nil && fl.Changed {
-			given = append(given, config.Flag{Name: "--" + own.name, Path: own.path, Value: fl.Value.String()})
-		}
-	}
-	for _, name := range []string{"seeds", "peers", "secret-file"} {
+	add := func(name, path string) {
 		if fl := flags.Lookup(name); fl != nil && fl.Changed {
-			given = append(given, config.Flag{Name: "--" + name, Path: "cluster." + strings.ReplaceAll(name, "-", "_"), Value: fl.Value.String()})
+			given = append(given, config.Flag{Name: "--" + name, Path: path, Value: fl.Value.String()})
 		}
 	}
-	if fl := flags.Lookup("kafka-dev"); fl != nil && fl.Changed {
-		given = append(given, config.Flag{Name: "--kafka-dev", Path: "kafka.dev", Value: fl.Value.String()})
+	for _, own := range slices.Concat(ownFlags, brokerFlags) {
+		add(own.name, own.path)
 	}
-	if fl := flags.Lookup("schema-registry"); fl != nil && fl.Changed {
-		given = append(given, config.Flag{Name: "--schema-registry", Path: "schema_registry.enabled", Value: fl.Value.String()})
-	}
+	add("seeds", "cluster.seeds")
+	add("peers", "cluster.peers")
+	add("secret-file", "cluster.secret_file")
+	add("kafka-dev", "kafka.dev")
+	add("schema-registry", "schema_registry.enabled")
 	for _, s := range f.set {
 		path, value, ok := strings.Cut(s, "=")
 		if !ok || path == "" {
@@ -85,37 +82,29 @@ func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 	return given, nil
 }
 
-// configuration returns a loader for the command line, the environment and the file.
-func (a *app) configuration(cmd *cobra.Command, f *configFlags) (func() (*config.Result, error), error) {
+// configuration loads the command line, the environment and the file. A call of reload reads the
+// file again.
+func (a *app) configuration(cmd *cobra.Command, f *configFlags) (r *config.Result, reload func() (*config.Result, error), _ error) {
 	given, err := f.given(cmd.Flags())
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	in := config.Input{File: f.file, Environ: a.environ(), Flags: given, Memory: config.CgroupMemory()}
+	in := config.Input{File: f.file, Environ: a.Process.Environment(), Flags: given, Memory: config.CgroupMemory()}
 	known := func(fl *pflag.Flag) { in.Others = append(in.Others, fl.Annotations[command.EnvAnnotation]...) }
 	cmd.Root().PersistentFlags().VisitAll(known)
 	cmd.Flags().VisitAll(known)
 	in.Others = append(in.Others, command.EnvName("registry")) // client commands read it
-	return func() (*config.Result, error) { return config.Load(in) }, nil
-}
-
-// environ is the environment that configuration is read from.
-func (a *app) environ() []string {
-	if a.Process.Environ != nil {
-		return a.Process.Environ()
+	if r, err = config.Load(in); err != nil {
+		return nil, nil, configFailure(err)
 	}
-	return nil
+	return r, func() (*config.Result, error) { return config.Load(in) }, nil
 }
 
 // loadOnce reads the configuration for a one-shot command, and returns its faults as an error.
 func (a *app) loadOnce(cmd *cobra.Command, f *configFlags) (*config.Result, error) {
-	load, err := a.configuration(cmd, f)
+	r, _, err := a.configuration(cmd, f)
 	if err != nil {
 		return nil, err
-	}
-	r, err := load()
-	if err != nil {
-		return nil, configFailure(err)
 	}
 	if len(r.Unknown) > 0 {
 		a.Warn("ignoring unknown environment variables: %s", strings.Join(r.Unknown, ", "))

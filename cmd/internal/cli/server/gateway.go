@@ -237,7 +237,7 @@ func (a *app) runGateway(ctx context.Context, f *gatewayFlags) error {
 	if err != nil {
 		return exit.Misuse("%w", err)
 	}
-	for _, variable := range a.environ() {
+	for _, variable := range a.Process.Environment() {
 		if name, _, _ := strings.Cut(variable, "="); isGatewaySetting(name) {
 			f.cfg.Logger.Warn("ignoring a variable that configures `margay serve`; use the flags of `margay gateway`", "variable", name)
 		}

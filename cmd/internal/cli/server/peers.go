@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane"
@@ -50,8 +51,7 @@ func checkPeers(c *config.Config, m *node.Membership) error {
 }
 
 func isLoopback(address string) bool {
-	host := config.HostOf(address)
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
+	return connect.IsLoopbackHost(config.HostOf(address))
 }
 
 func portOf(address string) string {

@@ -86,13 +86,9 @@ self. A new cluster is founded only once every peer has started and reports that
 		Args:        refuseArguments,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			load, err := a.configuration(cmd, &f)
+			r, load, err := a.configuration(cmd, &f)
 			if err != nil {
 				return err
-			}
-			r, err := load()
-			if err != nil {
-				return configFailure(err)
 			}
 			if len(r.Config.Cluster.ControlPlanes) > 0 {
 				return exit.Misuse("cluster.controlplanes is set, but serve runs a single node: use `margay broker`")
