@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"margay.dev/internal/httpserver"
 	"margay.dev/internal/userinput"
@@ -23,7 +22,7 @@ import (
 // formats as text that parses to the same value.
 type (
 	// Duration is a time.Duration that also accepts days.
-	Duration time.Duration
+	Duration = control.Duration
 	// Size is a number of bytes.
 	Size int64
 	// Address is host:port.
@@ -31,15 +30,6 @@ type (
 	// Level is the minimum severity that is logged.
 	Level = control.LogLevel
 )
-
-func (d Duration) String() string { return control.Duration(d).String() }
-
-// UnmarshalText reads 30s, 12h or 7d.
-func (d *Duration) UnmarshalText(b []byte) error {
-	v, err := control.ParseDuration(string(b))
-	*d = Duration(v)
-	return err
-}
 
 func (s Size) String() string { return control.FormatBytes(int64(s)) }
 

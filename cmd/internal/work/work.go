@@ -18,7 +18,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-	"unicode/utf8"
 
 	"margay.dev/internal/keeper"
 )
@@ -174,7 +173,7 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		r.Outcome, r.Reason = Retry, status.String()
 	}
 	if last := stderr.last(); last != "" {
-		r.Reason += ": " + truncate(last, maxReason)
+		r.Reason += ": " + strings.ToValidUTF8(last[:min(len(last), maxReason)], "") // without half a character
 	}
 	return r, nil
 }
@@ -251,17 +250,6 @@ func (t *tail) last() string {
 		line = line[i+1:]
 	}
 	return line
-}
-
-// truncate returns the characters of text that fit in limit bytes.
-func truncate(text string, limit int) string {
-	if len(text) <= limit {
-		return text
-	}
-	for !utf8.RuneStart(text[limit]) {
-		limit--
-	}
-	return text[:limit]
 }
 
 // Shared wraps w so that several commands can write to it concurrently. A file needs no wrapper.

@@ -142,12 +142,7 @@ func (d *Duration) Type() string { return "duration" }
 
 // Set implements [pflag.Value].
 func (d *Duration) Set(s string) error {
-	v, err := control.ParseDuration(s)
-	if err != nil {
-		return err
-	}
-	*d = Duration(v)
-	return nil
+	return (*control.Duration)(d).UnmarshalText([]byte(s))
 }
 
 // durations is a flag that holds a list of durations.

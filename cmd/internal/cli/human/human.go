@@ -108,14 +108,6 @@ func TimeOr(t time.Time, absent string) string {
 	return t.Format(time.RFC3339)
 }
 
-// UTC converts t to UTC, but leaves the zero time unchanged.
-func UTC(t time.Time) time.Time {
-	if t.IsZero() {
-		return t
-	}
-	return t.UTC()
-}
-
 // LifeLeft formats the remaining time, rounded up so that it never shows as zero.
 func LifeLeft(d time.Duration) string {
 	unit := time.Second

@@ -99,7 +99,7 @@ func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.Log
 	if a.Format() == output.JSON {
 		v := infoView{usageView: viewUsage(d, usage)}
 		for _, o := range offsets {
-			v.Offsets = append(v.Offsets, offsetsView{o.Shard, o.Generation, o.Earliest, o.Latest, human.UTC(o.AppendTime)})
+			v.Offsets = append(v.Offsets, offsetsView{o.Shard, o.Generation, o.Earliest, o.Latest, o.AppendTime.UTC()})
 		}
 		return a.JSON(v)
 	}

@@ -88,8 +88,8 @@ func (a *app) findConsole(ctx context.Context, t *connect.Target, roots *x509.Ce
 	if filepath.Base(a.Global.Context) == "context.yaml" {
 		dirs = append(dirs, filepath.Dir(a.Global.Context))
 	}
-	if data, err := contexts.DataDir(a.Process.Getenv); err == nil {
-		dirs = append(dirs, data+"-cluster")
+	if dir, err := contexts.ClusterDir(a.Process.Getenv); err == nil {
+		dirs = append(dirs, dir)
 	}
 	for _, dir := range dirs {
 		own, err := control.LoadContext(filepath.Join(dir, "context.yaml"))

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -208,24 +209,17 @@ func since(from, to time.Time) string {
 
 // shardStates counts the shards by state, those that are open first.
 func shardStates(s control.StatusShards) string {
-	states := make([]string, 0, len(s.States))
-	for state, n := range s.States {
-		if n > 0 || state == "open" || state == control.ShardOnline {
-			states = append(states, fmt.Sprintf("%d %s", n, state))
+	var states, others []string
+	for _, state := range slices.Sorted(maps.Keys(s.States)) {
+		text := fmt.Sprintf("%d %s", s.States[state], state)
+		switch {
+		case state == "open", state == control.ShardOnline: // first, and also if no shard has it
+			states = append(states, text)
+		case s.States[state] > 0:
+			others = append(others, text)
 		}
 	}
-	slices.SortFunc(states, func(a, b string) int {
-		rank := func(s string) int {
-			if strings.HasSuffix(s, " open") || strings.HasSuffix(s, " "+control.ShardOnline) {
-				return 0
-			}
-			return 1
-		}
-		if d := rank(a) - rank(b); d != 0 {
-			return d
-		}
-		return strings.Compare(a[strings.IndexByte(a, ' '):], b[strings.IndexByte(b, ' '):])
-	})
+	states = append(states, others...)
 	if s.Unknown > 0 {
 		states = append(states, fmt.Sprintf("unknown to the catalog and kept: %s on disk (see `margay shard orphans`)", human.Count(s.Unknown, "shard")))
 	}

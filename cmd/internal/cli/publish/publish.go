@@ -56,7 +56,7 @@ type AckView struct {
 func ViewAck(line uint64, ack client.Ack) AckView {
 	return AckView{
 		Line: line, Shard: ack.Shard, Offset: ack.Offset, Version: ack.Version(), Generation: ack.Generation,
-		AppendTime: human.UTC(ack.AppendTime), Replicas: ack.Replicas,
+		AppendTime: ack.AppendTime.UTC(), Replicas: ack.Replicas,
 		Flushed: ack.Flushed, Committed: ack.Committed, Duplicate: ack.Duplicate,
 	}
 }

@@ -347,10 +347,7 @@ func (a *app) completeGroups(cmd *cobra.Command, args []string, word string) ([]
 		for _, g := range all {
 			names = append(names, g.Name)
 		}
-		if err != nil {
-			return fmt.Errorf("complete: %w", err)
-		}
-		return nil
+		return err
 	})
 	if err != nil {
 		return nil, none

@@ -152,7 +152,7 @@ func (a *app) printGroup(g *client.GroupInfo) error {
 		{"in flight", human.Digits(g.InFlight)},
 		{"delayed", human.Estimate(g.Delayed, g.Exact)},
 		{"dead", human.Digits(g.Dead)},
-		{"oldest", oldest(g.Oldest)},
+		{"oldest", age(g.Oldest)},
 		{"held up", heldUp(g)},
 		{"so far", fmt.Sprintf("%d acked, %d expired, %d cancelled, %s lost; %d dead letters, %d redriven, %d discarded; %d failed attempts",
 			t.Acked, t.Expired, t.Cancelled, lostText(&g.Totals), t.DeadLettered, t.Redriven, t.Discarded, t.FailedAttempts)},
@@ -181,13 +181,6 @@ func (a *app) printGroup(g *client.GroupInfo) error {
 		rows = append(rows, []string{"consumer", fmt.Sprintf("%s: %d in flight, %s", output.Show([]byte(name)), c.InFlight, roomText(c.Room))})
 	}
 	return a.Table(nil, rows)
-}
-
-func oldest(t time.Time) string {
-	if t.IsZero() {
-		return "-"
-	}
-	return age(t)
 }
 
 func roomText(room bool) string {

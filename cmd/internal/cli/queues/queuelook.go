@@ -213,8 +213,8 @@ func (a *app) printQueued(m *client.QueueRecord) error {
 	switch a.Format() {
 	case output.JSON:
 		return a.JSON(queuedView{
-			ID: m.ID().String(), State: stateWord(m.State), Attempts: m.Attempts, Due: human.UTC(m.Due), Expires: human.UTC(m.Expires),
-			Consumer: m.Consumer, Reason: client.Internal.ReasonName(m.Reason), Error: m.Error, Since: human.UTC(m.Since), Priority: m.Priority,
+			ID: m.ID().String(), State: stateWord(m.State), Attempts: m.Attempts, Due: m.Due.UTC(), Expires: m.Expires.UTC(),
+			Consumer: m.Consumer, Reason: client.Internal.ReasonName(m.Reason), Error: m.Error, Since: m.Since.UTC(), Priority: m.Priority,
 			RecordView: a.records.ViewDecoded(&m.Record),
 		})
 	case output.Raw:

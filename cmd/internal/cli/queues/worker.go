@@ -273,7 +273,7 @@ func (w *worker) environment(m *client.Message) []string {
 	env := []string{
 		"MARGAY_QUEUE=" + w.q.full, "MARGAY_GROUP=" + w.f.group, "MARGAY_ID=" + m.ID().String(),
 		"MARGAY_SHARD=" + strconv.FormatUint(uint64(m.Shard), 10), "MARGAY_OFFSET=" + strconv.FormatUint(m.Offset, 10),
-		"MARGAY_ATTEMPT=" + strconv.Itoa(m.Attempt), "MARGAY_APPEND_TIME=" + human.UTC(m.AppendTime).Format(time.RFC3339Nano),
+		"MARGAY_ATTEMPT=" + strconv.Itoa(m.Attempt), "MARGAY_APPEND_TIME=" + m.AppendTime.UTC().Format(time.RFC3339Nano),
 		"MARGAY_DEDUP_ID=" + m.DedupID(),
 	}
 	if m.Key != nil {

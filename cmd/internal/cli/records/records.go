@@ -67,10 +67,10 @@ type gapView struct {
 func ViewRecord(rec *client.Record) RecordView {
 	v := RecordView{
 		Shard: rec.Shard, Offset: rec.Offset, Generation: rec.Generation,
-		AppendTime: human.UTC(rec.AppendTime),
+		AppendTime: rec.AppendTime.UTC(),
 		Headers:    make([]HeaderView, 0, len(rec.Headers)), Encoding: output.EncodingText,
 	}
-	if t := human.UTC(rec.Timestamp); t.Year() >= 0 && t.Year() <= 9999 { // JSON cannot express a publisher's other years
+	if t := rec.Timestamp.UTC(); t.Year() >= 0 && t.Year() <= 9999 { // JSON cannot express a publisher's other years
 		v.Timestamp = t
 	}
 	if rec.Key != nil {
@@ -161,7 +161,7 @@ type KeyView struct {
 }
 
 func viewKey(e *client.Entry, withValue bool) KeyView {
-	v := KeyView{Version: e.Version, Generation: e.Generation, AppendTime: human.UTC(e.AppendTime), Expires: human.UTC(e.Expires)}
+	v := KeyView{Version: e.Version, Generation: e.Generation, AppendTime: e.AppendTime.UTC(), Expires: e.Expires.UTC()}
 	v.Key, v.KeyEncoding = EncodeKey(e.Key)
 	if e.Generation == 0 { // a key listing does not read the records
 		v.AppendTime = time.Time{}

@@ -186,9 +186,25 @@ func (f *benchFlags) check(args []string, given func(string) bool) error {
 			return exit.Misuse("--%s %q: want %s", one.name, one.value, strings.Join(one.want, " or "))
 		}
 	}
-	for _, name := range []string{"clients", "in-flight", "size", "messages", "subscribers", "watchers", "keys", "connections", "shards", "consumers", "max-in-flight"} {
-		if given(name) && f.value(name) == 0 {
-			return exit.Misuse("--%s 0: want at least 1", name)
+	s := f.spec
+	for _, one := range []struct {
+		name string
+		zero bool
+	}{
+		{"clients", s.Clients == 0},
+		{"in-flight", s.InFlight == 0},
+		{"size", s.Size == 0},
+		{"messages", s.Messages == 0},
+		{"subscribers", s.Subscribers == 0},
+		{"watchers", s.Watchers == 0},
+		{"keys", s.Keys == 0},
+		{"connections", s.Connections+f.connections == 0}, // only one is set, depending on the workload
+		{"shards", s.Shards == 0},
+		{"consumers", s.Consumers == 0},
+		{"max-in-flight", s.MaxInFlight == 0},
+	} {
+		if given(one.name) && one.zero {
+			return exit.Misuse("--%s 0: want at least 1", one.name)
 		}
 	}
 	if f.spec.Workload == load.Latency && f.spec.Rate == 0 {
@@ -232,32 +248,4 @@ func (f *benchFlags) checkServer(args []string) error {
 		return exit.Misuse("--storage memory keeps only the newest messages, so it cannot be replayed from the start")
 	}
 	return nil
-}
-
-// value returns the spec's number for the named flag.
-func (f *benchFlags) value(name string) int64 {
-	s := f.spec
-	switch name {
-	case "clients":
-		return int64(s.Clients)
-	case "in-flight":
-		return int64(s.InFlight)
-	case "size":
-		return int64(s.Size)
-	case "messages":
-		return s.Messages
-	case "subscribers":
-		return int64(s.Subscribers)
-	case "watchers":
-		return int64(s.Watchers)
-	case "keys":
-		return int64(s.Keys)
-	case "consumers":
-		return int64(s.Consumers)
-	case "max-in-flight":
-		return int64(s.MaxInFlight)
-	case "connections":
-		return int64(s.Connections + f.connections) // only one is set, depending on the workload
-	}
-	return int64(s.Shards)
 }

@@ -107,7 +107,7 @@ func (a *app) listCursors(ctx context.Context, c *client.Client, full string) er
 	}
 	list := a.NewListing()
 	for _, x := range all {
-		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, x.Lag, x.Held, human.UTC(x.Updated)}
+		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, x.Lag, x.Held, x.Updated.UTC()}
 		held := "-"
 		if v.Held {
 			held = "open"
