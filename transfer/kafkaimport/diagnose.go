@@ -90,7 +90,7 @@ func (im *Importer) unaddedLag(ctx context.Context, p pair) (int64, error) {
 	first := p.copy.Partitions()
 	err := each(p.source.Partitions()-first, partitionsAtOnce, func(i int) error {
 		return im.retry(ctx, func() error {
-			bounds, err := im.sourceBounds(ctx, p, first+i)
+			bounds, err := boundsOf(ctx, im.source, p.partition(first+i))
 			if err == nil {
 				lag.Add(bounds.End - bounds.Start)
 			}
@@ -100,10 +100,11 @@ func (im *Importer) unaddedLag(ctx context.Context, p pair) (int64, error) {
 	return lag.Load(), err
 }
 
-func (im *Importer) sourceBounds(ctx context.Context, p pair, index int) (rules.Bounds, error) {
-	route, err := im.source.Locate(ctx, p.partition(index))
+// boundsOf finds a partition's leader, and asks it for the bounds.
+func boundsOf(ctx context.Context, c *remote.Cluster, p remote.Partition) (rules.Bounds, error) {
+	route, err := c.Locate(ctx, p)
 	if err != nil {
 		return rules.Bounds{}, err
 	}
-	return im.source.Bounds(ctx, route)
+	return c.Bounds(ctx, route)
 }

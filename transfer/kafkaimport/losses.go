@@ -109,11 +109,7 @@ func wasOrWere(n int64) string {
 func endsOf(ctx context.Context, c *remote.Cluster, t *remote.Topic) ([]int64, error) {
 	ends := make([]int64, t.Partitions())
 	return ends, each(len(ends), partitionsAtOnce, func(i int) error {
-		route, err := c.Locate(ctx, remote.Partition{Topic: t.Name, Index: int32(i)})
-		if err != nil {
-			return err
-		}
-		bounds, err := c.Bounds(ctx, route)
+		bounds, err := boundsOf(ctx, c, remote.Partition{Topic: t.Name, Index: int32(i)})
 		ends[i] = bounds.End
 		return err
 	})

@@ -4,6 +4,7 @@ package rules
 
 import (
 	"hash/maphash"
+	"maps"
 
 	"margay.dev/transfer/kafkaimport/records"
 )
@@ -73,11 +74,7 @@ func (k *Keys) halve() {
 	bit := k.part.mask + 1
 	k.part.mask |= bit
 	k.later = append(k.later, keyPart{k.part.mask, k.part.bits | bit})
-	for h := range k.last {
-		if !k.part.has(h) {
-			delete(k.last, h)
-		}
-	}
+	maps.DeleteFunc(k.last, func(h keyHash, _ lastRecords) bool { return !k.part.has(h) })
 }
 
 // EndPass reports the keys that differ, by the offset of a value, and returns whether another pass is needed.
