@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -17,6 +18,7 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/internal/tempnode"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -304,4 +306,65 @@ func (a *app) warnVolatile(dir string) {
 	if load.Volatile(dir) {
 		a.Warn("%s is an in-memory file system, where flushes cost nothing; use --dir to choose a directory on a disk", dir)
 	}
+}
+
+// checkUnused refuses a named log that is in use. A benchmark would overwrite, displace or ack its
+// records, and its readers would get the benchmark's.
+func (a *app) checkUnused(ctx context.Context, t *benchTarget, preset, name string) error {
+	target, err := a.Conn.Target()
+	if err != nil {
+		return err
+	}
+	measured := *target
+	measured.Addresses = strings.Split(t.cfg.Address, ",") // only the chosen transport may be reachable
+	c, err := a.Conn.Connect(ctx, &measured)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	defer cancel()
+	use, err := findUse(ctx, c, name)
+	if err != nil {
+		return connect.AboutPreset(preset, err, name)
+	}
+	if use == "" {
+		return nil
+	}
+	return &exit.Error{
+		Err: code.New(code.Conflict, "%s %s is in use: it has %s", preset, name, use),
+		Do:  "leave out the name and add --server context to measure a temporary " + preset + ", or name a new one",
+	}
+}
+
+// findUse names one thing that shows a log to be in use. It returns "" if there is none.
+func findUse(ctx context.Context, c *client.Client, name string) (string, error) {
+	shards, err := c.Offsets(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	if slices.ContainsFunc(shards, func(o client.Offsets) bool { return o.Earliest < o.Latest }) {
+		return "records", nil
+	}
+	cursors, err := c.Cursors(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	if len(cursors) > 0 {
+		return "the cursor " + cursors[0].Name, nil
+	}
+	groups, err := c.Queue(name).Groups(ctx)
+	if err != nil {
+		return "", err
+	}
+	if len(groups) > 0 {
+		return "the group " + groups[0].Name, nil
+	}
+	for schedule, err := range c.Queue(name).Schedules(ctx, "") {
+		if err != nil {
+			return "", err
+		}
+		return "the schedule " + schedule.Name, nil
+	}
+	return "", nil
 }
