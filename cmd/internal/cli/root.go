@@ -212,13 +212,6 @@ func (a *app) addVersionFlag(root *cobra.Command) {
 func (a *app) printVersion() error {
 	v := a.Process.Build()
 	v.TimeZones = broker.ZoneRelease()
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(v)
-	case output.Raw:
-		return a.Raw([]byte(v.Version))
-	case output.Text: // handled below
-	}
 	commit := ""
 	if v.Commit != "" {
 		commit = " " + v.Commit
@@ -226,7 +219,7 @@ func (a *app) printVersion() error {
 			commit += "+changes"
 		}
 	}
-	return a.Line("margay %s%s (%s, %s)", v.Version, commit, v.Go, v.Platform)
+	return a.PrintOutcome(v, v.Version, fmt.Sprintf("margay %s%s (%s, %s)", v.Version, commit, v.Go, v.Platform))
 }
 
 // completeOnlyPlainText makes a command and its subcommands offer no argument that means more to a shell than its

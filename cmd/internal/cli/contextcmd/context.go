@@ -167,12 +167,8 @@ func (a *app) contextShowCommand() *cobra.Command {
 }
 
 func (a *app) printContext(v contextView) error {
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(v)
-	case output.Raw:
-		return a.Raw([]byte(v.Name))
-	case output.Text: // handled below
+	if a.Format() != output.Text {
+		return a.PrintOutcome(v, v.Name, "")
 	}
 	set := func(b bool, yes string) string {
 		if b {

@@ -197,12 +197,8 @@ func viewReport(r *inspect.Report) shardView {
 }
 
 func (a *app) printReport(r *inspect.Report, segments bool) error {
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(viewReport(r))
-	case output.Raw:
-		return a.Raw([]byte(r.Dir))
-	case output.Text: // handled below
+	if a.Format() != output.Text {
+		return a.PrintOutcome(viewReport(r), r.Dir, "")
 	}
 	state := a.Good("sound")
 	if !r.Sound {

@@ -132,12 +132,8 @@ func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.Log
 
 // printLog prints a log's settings. Text output ends with the extra rows.
 func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) error {
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(d)
-	case output.Raw:
-		return a.Raw([]byte(d.Name))
-	case output.Text: // handled below
+	if a.Format() != output.Text {
+		return a.PrintOutcome(d, d.Name, "")
 	}
 	fsync := d.Fsync
 	if d.FsyncInterval != nil {

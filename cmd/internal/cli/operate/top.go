@@ -156,12 +156,8 @@ func interrupted(ctx context.Context, f *topFlags) error {
 var topHeading = []string{"NODE", "PUB/S", "REC/S IN", "B/S IN", "ACK", "REC/S OUT", "B/S OUT", "ERR/S", "LOST/S", "CONNS", "SUBS", "IN FLIGHT", "QUEUED", "FREE"}
 
 func (a *app) printTop(v topView) error {
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(v)
-	case output.Raw:
-		return a.Raw([]byte(human.Rate(v.RecordsIn) + " " + human.Rate(v.RecordsOut)))
-	case output.Text: // handled below
+	if a.Format() != output.Text {
+		return a.PrintOutcome(v, human.Rate(v.RecordsIn)+" "+human.Rate(v.RecordsOut), "")
 	}
 	if a.Streams.OutTerminal {
 		verdict := a.Good(v.Verdict)

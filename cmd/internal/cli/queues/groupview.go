@@ -125,12 +125,8 @@ func groupSummary(g *client.GroupInfo) string {
 }
 
 func (a *app) printGroup(g *client.GroupInfo) error {
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(api.GroupDocument(g))
-	case output.Raw:
-		return a.Raw([]byte(g.Name))
-	case output.Text: // handled below
+	if a.Format() != output.Text {
+		return a.PrintOutcome(api.GroupDocument(g), g.Name, "")
 	}
 	c, t := &g.Config, &g.Totals
 	expired := "settled"

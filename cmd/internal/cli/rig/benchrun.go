@@ -195,12 +195,8 @@ func (a *app) benchName(f *benchFlags, t *benchTarget, stream string) string {
 
 // printBench writes a result in the selected format. The raw format is a single number.
 func (a *app) printBench(result any, number string, text func(*strings.Builder) error) error {
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(result)
-	case output.Raw:
-		return a.Line("%s", number)
-	case output.Text: // handled below
+	if a.Format() != output.Text {
+		return a.PrintOutcome(result, number, "")
 	}
 	var b strings.Builder
 	if err := text(&b); err != nil {

@@ -395,12 +395,8 @@ func (a *app) printServing(info node.Info, data, file, where, use string) error 
 		tls = connect.SchemeTLS + info.Address
 		both += " and " + a.Bold(tls)
 	}
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(served{address, tls, info.HTTP, info.Kafka, data, file, info.Fresh, os.Getpid(), info.Member, info.SchemaRegistry})
-	case output.Raw:
-		return a.Raw([]byte(address))
-	case output.Text: // handled below
+	if a.Format() != output.Text {
+		return a.PrintOutcome(served{address, tls, info.HTTP, info.Kafka, data, file, info.Fresh, os.Getpid(), info.Member, info.SchemaRegistry}, address, "")
 	}
 	margay := a.Process.Self()
 	err := a.Line("margay serves at %s, control plane %s, data in %s", both, info.HTTP, data)
