@@ -310,8 +310,6 @@ func (p *promotion) appendTrims() error {
 	return nil
 }
 
-// This file handles [Options.Certs].
-
 // newCAWarning is in the report of a promotion that has no CA to keep.
 const newCAWarning = "Without --certs, the node creates a new CA: give clients control/identity/ca.pem from its data directory."
 

@@ -42,8 +42,7 @@ Streams that are stored on disk can have groups too.`,
 		a.groupChangeCommand("resume", "Resume a paused group's deliveries", "was resumed", (*client.Group).Resume),
 		a.groupChangeCommand("reset", "Restart a group at the earliest message, clearing attempts, dead letters and counters", "restarts at the earliest message",
 			(*client.Group).Reset),
-		a.groupChangeCommand("delete", "Delete a group and its state, and stop its consumers", "was deleted", (*client.Group).Delete),
-	)
+		a.groupChangeCommand("delete", "Delete a group and its state, and stop its consumers", "was deleted", (*client.Group).Delete))
 }
 
 // withGroup runs do on a group, within --timeout.

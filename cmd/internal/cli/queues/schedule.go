@@ -43,8 +43,7 @@ and the time at which it was due.`,
 		a.scheduleAction("pause", "Stop a schedule's ticks", a.changeSchedule("is paused", (*client.Schedule).Pause)),
 		a.scheduleAction("resume", "Resume a schedule, without the ticks of its pause", a.changeSchedule("is running", (*client.Schedule).Resume)),
 		a.scheduleAction("run", "Push a schedule's message now, in addition to its ticks", a.runSchedule),
-		a.scheduleAction("delete", "Delete a schedule; its messages stay in the queue", a.deleteSchedule),
-	)
+		a.scheduleAction("delete", "Delete a schedule; its messages stay in the queue", a.deleteSchedule))
 }
 
 // scheduleFunc is the work of a command on one schedule.

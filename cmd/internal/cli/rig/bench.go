@@ -96,8 +96,7 @@ message is in flight until its acknowledgement is flushed to disk. By default on
 flight at a time.`,
 			`  margay bench handle
   margay bench handle --rate 1000 --in-flight 100`),
-		a.benchStorageCommand(),
-	)
+		a.benchStorageCommand())
 }
 
 func (a *app) benchLoadCommand(w load.Workload, short, long, example string) *cobra.Command {
