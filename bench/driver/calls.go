@@ -73,7 +73,7 @@ func (s callers) Publisher(ctx context.Context, _ int, done load.Done) (load.Pub
 	}
 	queue := c.Queue(callQueue)
 	var numbers atomic.Uint64
-	calls := load.NewCalls(s.inFlight, done, func(_ string, msg []byte) error {
+	return load.NewCalls(s.inFlight, done, c.Close, func(_ string, msg []byte) error {
 		// Messages can share a stamp. The number makes each unique, which exposes swapped replies.
 		request, n := slices.Clone(msg), numbers.Add(1)
 		binary.LittleEndian.PutUint64(request, n)
@@ -82,8 +82,7 @@ func (s callers) Publisher(ctx context.Context, _ int, done load.Done) (load.Pub
 			return fmt.Errorf("the reply to call %d differs from its request", n)
 		}
 		return err
-	})
-	return caller{client: c, calls: calls}, nil
+	}), nil
 }
 
 // Subscribe is not supported.
@@ -93,18 +92,3 @@ func (callers) Subscribe(context.Context, load.Subscription) (io.Closer, error) 
 
 // Close does nothing, because each caller owns its client.
 func (callers) Close() error { return nil }
-
-type caller struct {
-	client *client.Client
-	calls  *load.Calls
-}
-
-func (c caller) Publish(ctx context.Context, msg []byte, at int64) error {
-	return c.calls.Do(ctx, "", msg, at)
-}
-
-func (c caller) Close() error {
-	c.client.Close()
-	c.calls.Close()
-	return nil
-}

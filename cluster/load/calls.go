@@ -8,13 +8,14 @@ import (
 	"sync"
 )
 
-// Calls runs blocking calls with one goroutine per call in flight, for clients that have no
-// asynchronous API.
+// Calls is a [Publisher], [Putter] and [Getter] for clients that have no asynchronous API. It runs
+// their blocking calls with one goroutine per call in flight.
 type Calls struct {
-	call  func(key string, value []byte) error
-	done  Done
-	jobs  chan job // nil when the caller's goroutine does it
-	ended sync.WaitGroup
+	call    func(key string, value []byte) error
+	done    Done
+	release func()
+	jobs    chan job // nil when the caller's goroutine does it
+	ended   sync.WaitGroup
 }
 
 type job struct {
@@ -23,9 +24,10 @@ type job struct {
 	at    int64
 }
 
-// NewCalls allows n concurrent calls. call must return once its connection is closed.
-func NewCalls(n int, done Done, call func(key string, value []byte) error) *Calls {
-	c := &Calls{call: call, done: done}
+// NewCalls allows n concurrent calls. [Calls.Close] first calls release, which closes the client's
+// connection unless others share it. call must return once its connection is closed.
+func NewCalls(n int, done Done, release func(), call func(key string, value []byte) error) *Calls {
+	c := &Calls{call: call, done: done, release: release}
 	if n <= 1 {
 		return c
 	}
@@ -40,9 +42,9 @@ func NewCalls(n int, done Done, call func(key string, value []byte) error) *Call
 	return c
 }
 
-// Do starts a call or, if only one is allowed at a time, runs it. The caller may reuse value once
-// Do returns.
-func (c *Calls) Do(ctx context.Context, key string, value []byte, at int64) error {
+// Put starts a call or, if only one is allowed at a time, runs it. The caller may reuse value once
+// Put returns.
+func (c *Calls) Put(ctx context.Context, key string, value []byte, at int64) error {
 	if c.jobs == nil {
 		c.done(at, 1, c.call(key, value))
 		return nil
@@ -55,10 +57,20 @@ func (c *Calls) Do(ctx context.Context, key string, value []byte, at int64) erro
 	}
 }
 
-// Close waits for the calls. Close their connection first.
-func (c *Calls) Close() {
+// Publish is like [Calls.Put], without a key.
+func (c *Calls) Publish(ctx context.Context, msg []byte, at int64) error {
+	return c.Put(ctx, "", msg, at)
+}
+
+// Get is like [Calls.Put], without a value.
+func (c *Calls) Get(ctx context.Context, key string, at int64) error { return c.Put(ctx, key, nil, at) }
+
+// Close releases the connection, and waits for the calls.
+func (c *Calls) Close() error {
+	c.release()
 	if c.jobs != nil {
 		close(c.jobs)
 		c.ended.Wait()
 	}
+	return nil
 }

@@ -23,7 +23,7 @@ func TestCallsRunConcurrently(t *testing.T) {
 		if err != nil {
 			failed++
 		}
-	}, func(key string, value []byte) error {
+	}, func() {}, func(key string, value []byte) error {
 		together.Done()
 		together.Wait() // for all the others
 		if key == "bad" || string(value) != "v" {
@@ -37,7 +37,7 @@ func TestCallsRunConcurrently(t *testing.T) {
 		if i == 3 {
 			key = "bad"
 		}
-		if err := c.Do(t.Context(), key, value, int64(i)); err != nil {
+		if err := c.Put(t.Context(), key, value, int64(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -50,8 +50,8 @@ func TestCallsRunConcurrently(t *testing.T) {
 
 func TestSingleCallRunsInTheCaller(t *testing.T) {
 	told := 0
-	c := NewCalls(1, func(int64, int, error) { told++ }, func(string, []byte) error { return nil })
-	if err := c.Do(context.Background(), "k", nil, 0); err != nil || told != 1 {
+	c := NewCalls(1, func(int64, int, error) { told++ }, func() {}, func(string, []byte) error { return nil })
+	if err := c.Put(context.Background(), "k", nil, 0); err != nil || told != 1 {
 		t.Errorf("Do = %v with %d callbacks, want nil and 1", err, told)
 	}
 	c.Close()

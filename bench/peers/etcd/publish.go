@@ -12,13 +12,13 @@ import (
 
 // publisher puts with one goroutine per message in flight, because a put blocks until its response.
 type publisher struct {
-	conn  *connection
-	own   bool // the connection is not shared
-	done  load.Done
-	keys  []string
-	n     int
-	puts  chan put
-	ended sync.WaitGroup
+	conn    *connection
+	release func() // closes conn, unless others share it
+	done    load.Done
+	keys    []string
+	n       int
+	puts    chan put
+	ended   sync.WaitGroup
 }
 
 type put struct {
@@ -27,16 +27,11 @@ type put struct {
 }
 
 func (s *system) Publisher(ctx context.Context, i int, done load.Done) (load.Publisher, error) {
-	p := &publisher{own: s.share == 0, done: done, keys: make([]string, keys)}
-	var err error
-	if p.own {
-		p.conn, err = dial(ctx, s.addr)
-	} else {
-		p.conn, err = s.connection(ctx, -1-i%s.share)
-	}
+	c, release, err := s.connectClient(ctx, i)
 	if err != nil {
 		return nil, err
 	}
+	p := &publisher{conn: c, release: release, done: done, keys: make([]string, keys)}
 	for k := range p.keys {
 		p.keys[k] = fmt.Sprintf("%s%d/%d", s.prefix, i, k)
 	}
@@ -77,13 +72,10 @@ func (p *publisher) put(job put) {
 }
 
 func (p *publisher) Close() error {
-	var err error
-	if p.own {
-		err = p.conn.Close()
-	}
+	p.release()
 	if p.puts != nil {
 		close(p.puts)
 		p.ended.Wait()
 	}
-	return err
+	return nil
 }

@@ -191,3 +191,13 @@ func (s *system) connection(ctx context.Context, i int) (*connection, error) {
 	s.clients[i] = c
 	return c, nil
 }
+
+// connectClient returns client i's connection. release closes it, unless others share it.
+func (s *system) connectClient(ctx context.Context, i int) (c *connection, release func(), err error) {
+	if s.share == 0 {
+		c, err = dial(ctx, s.addr)
+		return c, func() { _ = c.Close() }, err // it has done its work
+	}
+	c, err = s.connection(ctx, -1-i%s.share)
+	return c, func() {}, err
+}

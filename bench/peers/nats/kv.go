@@ -78,33 +78,29 @@ func (k *kv) subject(key string) string { return "$KV." + k.place + "." + key }
 
 // Putter publishes to the keys' subjects in the same ways as to a stream, or calls Put.
 func (k *kv) Putter(ctx context.Context, i int, done load.Done) (load.Putter, error) {
-	if k.spec.Condition != "" {
-		return k.updater(ctx, i, done)
-	}
-	switch k.via {
-	case viaAsync:
+	switch {
+	case k.spec.Condition != "": // it calls Update, whatever the way to put is
+	case k.via == viaAsync:
 		p, err := k.newAsync(done)
 		return &asyncPutter{p, k}, err
-	case viaRaw:
+	case k.via == viaRaw:
 		r, err := k.newRequests(done, stored)
 		return &rawPutter{r, k}, err
 	}
-	return k.caller(ctx, i, done, func(bucket jetstream.KeyValue, key string, value []byte) error {
+	bucket, release, err := k.openBucket(ctx, i)
+	if err != nil {
+		return nil, err
+	}
+	put := func(key string, value []byte) error {
 		_, err := bucket.Put(context.Background(), key, value) // the call has its own timeout
 		return err
-	})
-}
-
-// updater calls Update, whatever the way to put is.
-func (k *kv) updater(ctx context.Context, i int, done load.Done) (load.Putter, error) {
-	var bucket jetstream.KeyValue
-	update := k.spec.Condition.Updater(i, k.spec.KeySize, func(key string, value []byte, version uint64) (uint64, error) {
-		return updateKey(bucket, key, value, version)
-	})
-	return k.caller(ctx, i, done, func(b jetstream.KeyValue, key string, value []byte) error {
-		bucket = b
-		return update(key, value)
-	})
+	}
+	if k.spec.Condition != "" {
+		put = k.spec.Condition.Updater(i, k.spec.KeySize, func(key string, value []byte, version uint64) (uint64, error) {
+			return updateKey(bucket, key, value, version)
+		})
+	}
+	return load.NewCalls(k.spec.InFlight, done, release, put), nil
 }
 
 const (
@@ -155,13 +151,17 @@ func (k *kv) Getter(ctx context.Context, i int, done load.Done) (load.Getter, er
 		r, err := k.newRequests(done, k.value)
 		return &rawGetter{r, k}, err
 	}
-	return k.caller(ctx, i, done, func(bucket jetstream.KeyValue, key string, _ []byte) error {
+	bucket, release, err := k.openBucket(ctx, i)
+	if err != nil {
+		return nil, err
+	}
+	return load.NewCalls(k.spec.InFlight, done, release, func(key string, _ []byte) error {
 		e, err := bucket.Get(context.Background(), key) // the call has its own timeout
 		if err == nil && len(e.Value()) != k.spec.Size {
 			err = load.ValueError(key, len(e.Value()), k.spec.Size)
 		}
 		return err
-	})
+	}), nil
 }
 
 type rawGetter struct {
@@ -182,35 +182,24 @@ func (k *kv) value(m *nats.Msg) error {
 	return nil
 }
 
-// caller makes calls.
-type caller struct {
-	nc    *nats.Conn // nil if the connection is shared
-	calls *load.Calls
-}
-
-func (k *kv) caller(ctx context.Context, i int, done load.Done, call func(bucket jetstream.KeyValue, key string, value []byte) error) (*caller, error) {
-	c := &caller{}
-	nc, err := k.dialed(i)
-	if err != nil {
-		return nil, err
-	}
-	if k.share == 0 {
-		c.nc = nc
-	}
-	bucket, err := over(ctx, nc, k.place)
-	if err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
-	c.calls = load.NewCalls(k.spec.InFlight, done, func(key string, value []byte) error { return call(bucket, key, value) })
-	return c, nil
-}
-
-// dialed returns the connection of client i.
-func (k *kv) dialed(i int) (*nats.Conn, error) {
+// openBucket opens the bucket on client i's connection. release closes that, unless others share it.
+func (k *kv) openBucket(ctx context.Context, i int) (bucket jetstream.KeyValue, release func(), err error) {
+	var nc *nats.Conn
 	if k.share > 0 {
-		return k.connection(-1 - i%k.share)
+		nc, err = k.connection(-1 - i%k.share)
+		release = func() {}
+	} else {
+		nc, err = k.dial()
+		release = nc.Close
 	}
-	return k.dial()
+	if err != nil {
+		return nil, nil, err
+	}
+	if bucket, err = over(ctx, nc, k.place); err != nil {
+		release()
+		return nil, nil, err
+	}
+	return bucket, release, nil
 }
 
 func over(ctx context.Context, nc *nats.Conn, name string) (jetstream.KeyValue, error) {
@@ -223,24 +212,6 @@ func over(ctx context.Context, nc *nats.Conn, name string) (jetstream.KeyValue, 
 		return nil, fmt.Errorf("bucket: %w", err)
 	}
 	return bucket, nil
-}
-
-func (c *caller) Put(ctx context.Context, key string, value []byte, at int64) error {
-	return c.calls.Do(ctx, key, value, at)
-}
-
-func (c *caller) Get(ctx context.Context, key string, at int64) error {
-	return c.calls.Do(ctx, key, nil, at)
-}
-
-func (c *caller) Close() error {
-	if c.nc != nil {
-		c.nc.Close()
-	}
-	if c.calls != nil {
-		c.calls.Close()
-	}
-	return nil
 }
 
 // Watch calls KeyValue.Watch for updates only. Each watch is a separate ordered consumer in the

@@ -36,7 +36,6 @@ func OpenCache(ctx context.Context, cfg Config, spec *load.Spec) (*Cache, error)
 type putter struct {
 	results // a lane for each shard
 
-	c       *client.Client // nil when others share it
 	k       *client.Cache
 	options []client.PutOption
 	wait    bool                                 // for each response
@@ -45,14 +44,11 @@ type putter struct {
 
 // Putter connects.
 func (s *Cache) Putter(ctx context.Context, i int, done load.Done) (load.Putter, error) {
-	c, own, err := s.publisherClient(ctx, i)
+	c, release, err := s.publisherClient(ctx, i)
 	if err != nil {
 		return nil, err
 	}
-	p := &putter{done: done, k: c.Cache(s.name), wait: s.cfg.OneAtATime}
-	if own {
-		p.c = c
-	}
+	p := &putter{done: done, release: release, k: c.Cache(s.name), wait: s.cfg.OneAtATime}
 	if s.cfg.TTL > 0 {
 		p.options = append(p.options, client.TTL(s.cfg.TTL))
 	}
@@ -92,52 +88,20 @@ func (p *putter) Put(ctx context.Context, key string, value []byte, at int64) er
 	return nil
 }
 
-// Close closes the client. Puts in flight fail.
-func (p *putter) Close() error {
-	if p.c != nil {
-		p.c.Close()
-	}
-	p.close()
-	return nil
-}
-
-// getter uses a goroutine for each get in flight, as an application would. Concurrent gets are sent
-// together.
-type getter struct {
-	c     *client.Client // nil when others share it
-	calls *load.Calls
-}
-
-// Getter connects.
+// Getter connects. It uses a goroutine for each get in flight, as an application would. Concurrent
+// gets are sent together.
 func (s *Cache) Getter(ctx context.Context, i int, done load.Done) (load.Getter, error) {
-	c, own, err := s.publisherClient(ctx, i)
+	c, release, err := s.publisherClient(ctx, i)
 	if err != nil {
 		return nil, err
 	}
 	k := c.Cache(s.name)
-	g := &getter{calls: load.NewCalls(s.spec.InFlight, done, func(key string, _ []byte) error {
+	return load.NewCalls(s.spec.InFlight, done, release, func(key string, _ []byte) error {
 		// Get ends on a response, its timeout or the client's Close.
 		e, err := k.Get(context.Background(), key)
 		if err == nil && len(e.Value) != s.spec.Size {
 			err = load.ValueError(key, len(e.Value), s.spec.Size)
 		}
 		return err
-	})}
-	if own {
-		g.c = c
-	}
-	return g, nil
-}
-
-func (g *getter) Get(ctx context.Context, key string, at int64) error {
-	return g.calls.Do(ctx, key, nil, at)
-}
-
-// Close closes the client, which ends the pending gets.
-func (g *getter) Close() error {
-	if g.c != nil {
-		g.c.Close()
-	}
-	g.calls.Close()
-	return nil
+	}), nil
 }

@@ -19,7 +19,6 @@ const turn = 32
 type publisher struct {
 	results // a lane for each shard that is this publisher's
 
-	c     *client.Client // nil when others share it
 	p     *client.Publisher
 	hash  hashFunc
 	wait  bool // for each response
@@ -67,25 +66,21 @@ func (s *System) KeyedPublisher(ctx context.Context, i int, done load.Done) (loa
 }
 
 func (s *System) newPublisher(ctx context.Context, i int, done load.Done) (*publisher, error) {
-	c, own, err := s.publisherClient(ctx, i)
+	c, release, err := s.publisherClient(ctx, i)
 	if err != nil {
 		return nil, err
 	}
-	p := &publisher{done: done, p: c.Publisher(s.name), hash: s.hash, wait: s.cfg.OneAtATime}
-	if own {
-		p.c = c
-	}
-	return p, nil
+	return &publisher{done: done, release: release, p: c.Publisher(s.name), hash: s.hash, wait: s.cfg.OneAtATime}, nil
 }
 
-// publisherClient returns publisher i's client, and whether the publisher owns it.
-func (s *System) publisherClient(ctx context.Context, i int) (c *client.Client, own bool, err error) {
+// publisherClient returns publisher i's client. release closes it, unless others share it.
+func (s *System) publisherClient(ctx context.Context, i int) (c *client.Client, release func(), err error) {
 	if s.cfg.Connections == 0 {
 		c, err = s.connect(ctx)
-		return c, true, err
+		return c, c.Close, err
 	}
 	c, err = s.sharedClient(ctx, connection{publishing: true, number: i % s.cfg.Connections})
-	return c, false, err
+	return c, func() {}, err
 }
 
 // hashFunc returns the shard of a key.
@@ -131,13 +126,4 @@ func (p *publisher) send(ctx context.Context, l *lane, rec client.Record, at int
 		return
 	}
 	l.add(p.p.PublishAsync(ctx, rec), at)
-}
-
-// Close closes the client. Messages in flight fail.
-func (p *publisher) Close() error {
-	if p.c != nil {
-		p.c.Close()
-	}
-	p.close()
-	return nil
 }

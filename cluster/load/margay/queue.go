@@ -54,7 +54,6 @@ func (q *Queue) handle() *client.Group { return q.admin.Queue(q.name).Group(q.gr
 type pusher struct {
 	results // a lane for each shard
 
-	c    *client.Client // nil when others share it
 	q    *client.Queue
 	hash hashFunc
 	wait bool // for each response
@@ -64,14 +63,11 @@ type pusher struct {
 
 // Pusher connects. Messages without a key go to the shards round-robin.
 func (q *Queue) Pusher(ctx context.Context, i int, done load.Done) (load.Putter, error) {
-	c, own, err := q.publisherClient(ctx, i)
+	c, release, err := q.publisherClient(ctx, i)
 	if err != nil {
 		return nil, err
 	}
-	p := &pusher{done: done, q: c.Queue(q.name), hash: q.hash, wait: q.cfg.OneAtATime}
-	if own {
-		p.c = c
-	}
+	p := &pusher{done: done, release: release, q: c.Queue(q.name), hash: q.hash, wait: q.cfg.OneAtATime}
 	for shard := range q.shards {
 		p.keys = append(p.keys, q.keyOf(shard))
 		p.open(nil, p.wait)
@@ -95,15 +91,6 @@ func (p *pusher) Put(ctx context.Context, key string, value []byte, at int64) er
 		return nil
 	}
 	p.lanes[shard].add(p.q.PushAsync(ctx, rec), at)
-	return nil
-}
-
-// Close closes the client. Pushes in flight fail.
-func (p *pusher) Close() error {
-	if p.c != nil {
-		p.c.Close()
-	}
-	p.close()
 	return nil
 }
 

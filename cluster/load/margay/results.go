@@ -13,9 +13,10 @@ import (
 
 // results tracks pending publishes or puts, with a lane for each shard. A shard responds in order.
 type results struct {
-	done  load.Done
-	lanes []*lane
-	all   sync.WaitGroup
+	done    load.Done
+	release func() // closes the client, unless others share it
+	lanes   []*lane
+	all     sync.WaitGroup
 }
 
 // lane holds one shard's pending messages. They complete in order, so one goroutine waits for the
@@ -99,8 +100,10 @@ func (a *results) reap(l *lane) {
 	}
 }
 
-// close waits until all outcomes are reported. The client must be closed, or nothing in flight.
-func (a *results) close() {
+// Close releases the client, and waits until all outcomes are reported. If it closes the client, the
+// messages in flight fail.
+func (a *results) Close() error {
+	a.release()
 	for _, l := range a.lanes {
 		l.mu.Lock()
 		l.closed = true
@@ -108,4 +111,5 @@ func (a *results) close() {
 		wait.Signal(l.wake)
 	}
 	a.all.Wait()
+	return nil
 }
