@@ -114,18 +114,12 @@ func (f *filtered) Consume(ctx context.Context, c load.Consumer) (io.Closer, err
 		conn.Close()
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	var ended sync.WaitGroup
-	ended.Go(func() {
+	return load.Go(ctx, func(ctx context.Context) {
+		defer conn.Close()
+		defer consumer.Close()
 		if err := f.ackAll(ctx, consumer, c); ctx.Err() == nil {
 			c.Fail(err)
 		}
-	})
-	return closer(func() {
-		cancel()
-		ended.Wait()
-		consumer.Close()
-		conn.Close()
 	}), nil
 }
 
@@ -178,13 +172,5 @@ func (s *share) check(value []byte) error {
 		return fmt.Errorf("group %d received message %d twice", s.group, n)
 	}
 	s.seen[n] = true
-	return nil
-}
-
-// closer adapts a function to io.Closer.
-type closer func()
-
-func (c closer) Close() error {
-	c()
 	return nil
 }

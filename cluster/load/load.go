@@ -12,6 +12,7 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"sync"
 )
 
 // System adapts a messaging system for measurement. One value drives one running system, using its
@@ -73,3 +74,23 @@ const StampSize = 8
 func Stamp(msg []byte) int64 { return int64(binary.LittleEndian.Uint64(msg)) }
 
 func putStamp(msg []byte, at int64) { binary.LittleEndian.PutUint64(msg, uint64(at)) }
+
+// Go runs a reader in a goroutine, with a context that only the returned closer ends. That then waits
+// for read to return.
+func Go(ctx context.Context, read func(context.Context)) io.Closer {
+	r := &background{}
+	ctx, r.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	r.running.Go(func() { read(ctx) })
+	return r
+}
+
+type background struct {
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+}
+
+func (r *background) Close() error {
+	r.cancel()
+	r.running.Wait()
+	return nil
+}

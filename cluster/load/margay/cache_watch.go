@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"sync"
 
 	"margay.dev/client"
 	"margay.dev/cluster/load"
@@ -28,20 +27,12 @@ func (s *Cache) Watch(ctx context.Context, o load.Watcher) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &watch{w: w}
-	ctx, r.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	r.wg.Go(func() { r.read(ctx, o) })
-	return r, nil
+	return load.Go(ctx, func(ctx context.Context) { readChanges(ctx, w, o) }), nil
 }
 
-type watch struct {
-	w      *client.Watch
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-}
-
-func (r *watch) read(ctx context.Context, o load.Watcher) {
-	for ch, err := range r.w.Changes(ctx) {
+func readChanges(ctx context.Context, w *client.Watch, o load.Watcher) {
+	defer w.Close()
+	for ch, err := range w.Changes(ctx) {
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -55,12 +46,4 @@ func (r *watch) read(ctx context.Context, o load.Watcher) {
 			o.Each(ch.Entry.Value)
 		}
 	}
-}
-
-// Close ends the watch.
-func (r *watch) Close() error {
-	r.cancel()
-	r.wg.Wait()
-	r.w.Close()
-	return nil
 }

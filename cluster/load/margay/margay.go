@@ -189,10 +189,7 @@ func (s *System) Subscribe(ctx context.Context, o load.Subscription) (io.Closer,
 	if err != nil {
 		return nil, err
 	}
-	r := &subscription{sub: sub}
-	ctx, r.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	r.wg.Go(func() { r.read(ctx, o) })
-	return r, nil
+	return load.Go(ctx, func(ctx context.Context) { readRecords(ctx, sub, o) }), nil
 }
 
 // sharedClient is the client of a connection, which lives until Close.
@@ -220,14 +217,9 @@ func (s *System) sharedClient(ctx context.Context, k connection) (*client.Client
 	return c, nil
 }
 
-type subscription struct {
-	sub    *client.Subscription
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-}
-
-func (r *subscription) read(ctx context.Context, o load.Subscription) {
-	for rec, err := range r.sub.Records(ctx) {
+func readRecords(ctx context.Context, sub *client.Subscription, o load.Subscription) {
+	defer sub.Close()
+	for rec, err := range sub.Records(ctx) {
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -240,14 +232,6 @@ func (r *subscription) read(ctx context.Context, o load.Subscription) {
 		}
 		o.Each(rec.Value)
 	}
-}
-
-// Close ends the subscription.
-func (r *subscription) Close() error {
-	r.cancel()
-	r.wg.Wait()
-	r.sub.Close()
-	return nil
 }
 
 // Keep stops Close from deleting the stream. Use it if the node is gone.
