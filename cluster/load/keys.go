@@ -218,14 +218,7 @@ func (r *run) watchAll(ctx context.Context) (*Result, error) {
 			return nil, err
 		}
 	}
-	if err := r.openClients(ctx); err != nil {
-		return nil, err
-	}
-	of := AllSent
-	if r.spec.Rate > 0 {
-		of = AllScheduled
-	}
-	res, err := r.measure(ctx, func() (int64, *Quantiles) { return r.delivered.Load(), r.deliveries.quantiles(of) }, r.deliveries)
+	res, err := r.measureDeliveries(ctx, AllSent, AllScheduled)
 	if err != nil || res.Interrupted || res.Errors > 0 || res.Missing > 0 {
 		return res, err
 	}

@@ -59,49 +59,60 @@ func (r *run) replay(ctx context.Context) (*Result, error) {
 			return nil, fmt.Errorf("prepare: %w", err)
 		}
 	}
+	open := func(ctx context.Context, i int, count func(int)) error {
+		left := r.spec.Messages
+		return r.subscribe(ctx, i, true, func([]byte) {
+			if left > 0 { // the log may hold more than was requested
+				left--
+				count(1)
+			}
+		})
+	}
+	res, _, err := r.readStored(ctx, "replaying", r.spec.Subscribers, r.spec.Messages*int64(r.spec.Subscribers), open)
+	return res, err
+}
+
+// opener opens reader i, which passes the number of its finished messages to count.
+type opener func(ctx context.Context, i int, count func(n int)) error
+
+// readStored measures from before the first reader opens until all together have counted want
+// messages. If the run ends earlier, complete is false, and there may be a partial result.
+func (r *run) readStored(ctx context.Context, phase string, readers int, want int64, open opener) (_ *Result, complete bool, _ error) {
 	r.acked.Store(0)
 	reading, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	r.endBy(ends{sending: giveUp, all: giveUp})
-	done := make(chan struct{}, r.spec.Subscribers)
+	done := make(chan struct{})
+	count := func(n int) {
+		if all := r.delivered.Add(int64(n)); all >= want && all-int64(n) < want {
+			close(done)
+		}
+	}
 	m := newMeter(r.o.ServerPID)
 	begin := r.clock.now()
-	watched := r.watch(ctx, watching{"replaying", &r.delivered, func() bool { return true }, []func(){m.look}}, giveUp)
+	watched := r.watch(ctx, watching{phase, &r.delivered, func() bool { return true }, []func(){m.look}}, giveUp)
 	defer watched()
-	for i := range r.spec.Subscribers {
-		left := r.spec.Messages
-		if err := r.subscribe(reading, i, true, func([]byte) {
-			if left--; left < 0 {
-				return // the log holds more than was requested
-			}
-			r.delivered.Add(1)
-			if left == 0 {
-				done <- struct{}{}
-			}
-		}); err != nil {
-			return nil, r.because(err)
+	for i := range readers {
+		if err := open(reading, i, count); err != nil {
+			return nil, false, r.because(err)
 		}
 	}
 	var ended error
-	for range r.spec.Subscribers {
-		select {
-		case <-done:
-			continue
-		case <-reading.Done():
-			ended = context.Cause(reading)
-		}
-		break
+	select {
+	case <-done:
+	case <-reading.Done():
+		ended = context.Cause(reading)
 	}
 	res := &Result{Seconds: float64(r.clock.now()-begin) / 1e9, Messages: r.delivered.Load(), Interrupted: ctx.Err() != nil}
 	watched()
 	if !res.Interrupted {
-		res.Missing = r.spec.Messages*int64(r.spec.Subscribers) - res.Messages
+		res.Missing = max(0, want-res.Messages)
 	}
 	r.finish(res, m)
 	if ended != nil && ctx.Err() == nil && (res.Messages == 0 || r.fatal.Load() != nil) {
-		return nil, r.because(ended)
+		return nil, false, r.because(ended)
 	}
-	return res, nil
+	return res, ended == nil, nil
 }
 
 // durationOf caps ns so that a schedule cannot overflow.

@@ -205,12 +205,18 @@ func (r *run) fanout(ctx context.Context) (*Result, error) {
 			return nil, err
 		}
 	}
+	return r.measureDeliveries(ctx, DeliverySent, DeliveryScheduled)
+}
+
+// measureDeliveries opens the clients, and measures what the receivers get from them. The latency is
+// called scheduled at a fixed rate, and sent otherwise.
+func (r *run) measureDeliveries(ctx context.Context, sent, scheduled LatencyOf) (*Result, error) {
 	if err := r.openClients(ctx); err != nil {
 		return nil, err
 	}
-	of := DeliverySent
+	of := sent
 	if r.spec.Rate > 0 {
-		of = DeliveryScheduled
+		of = scheduled
 	}
 	return r.measure(ctx, func() (int64, *Quantiles) { return r.delivered.Load(), r.deliveries.quantiles(of) }, r.deliveries)
 }

@@ -34,42 +34,14 @@ func (r *run) work(ctx context.Context) (*Result, error) {
 	if err := r.fill(ctx, r.spec.Messages); err != nil {
 		return nil, fmt.Errorf("prepare: %w", err)
 	}
-	r.acked.Store(0)
-	working, giveUp := context.WithCancelCause(ctx)
-	defer giveUp(nil)
-	r.endBy(ends{sending: giveUp, all: giveUp})
-	done := make(chan struct{})
-	m := newMeter(r.o.ServerPID)
-	begin := r.clock.now()
-	watched := r.watch(ctx, watching{"working off", &r.delivered, func() bool { return true }, []func(){m.look}}, giveUp)
-	defer watched()
-	for i := range r.spec.Consumers {
-		if err := r.consume(working, i, func([]byte) {}, func(n int) {
-			if all := r.delivered.Add(int64(n)); all >= r.spec.Messages && all-int64(n) < r.spec.Messages {
-				close(done)
-			}
-		}); err != nil {
-			return nil, r.because(err)
-		}
+	open := func(ctx context.Context, i int, count func(int)) error {
+		return r.consume(ctx, i, func([]byte) {}, count)
 	}
-	var ended error
-	select {
-	case <-done:
-	case <-working.Done():
-		ended = context.Cause(working)
+	res, complete, err := r.readStored(ctx, "working off", r.spec.Consumers, r.spec.Messages, open)
+	if !complete {
+		return res, err
 	}
-	res := &Result{Seconds: float64(r.clock.now()-begin) / 1e9, Messages: r.delivered.Load(), Interrupted: ctx.Err() != nil}
-	watched()
-	if !res.Interrupted {
-		res.Missing = max(0, r.spec.Messages-res.Messages)
-	}
-	r.finish(res, m)
-	switch {
-	case ended != nil && ctx.Err() == nil && (res.Messages == 0 || r.fatal.Load() != nil):
-		return nil, r.because(ended)
-	case ended != nil:
-		return res, nil
-	case res.Messages > r.spec.Messages:
+	if res.Messages > r.spec.Messages {
 		return nil, fmt.Errorf("%d messages were settled, want %d", res.Messages, r.spec.Messages)
 	}
 	return res, r.nothingLeft(ctx)
@@ -113,12 +85,5 @@ func (r *run) handle(ctx context.Context) (*Result, error) {
 			return nil, err
 		}
 	}
-	if err := r.openClients(ctx); err != nil {
-		return nil, err
-	}
-	of := HandlerSent
-	if r.spec.Rate > 0 {
-		of = HandlerScheduled
-	}
-	return r.measure(ctx, func() (int64, *Quantiles) { return r.delivered.Load(), r.deliveries.quantiles(of) }, r.deliveries)
+	return r.measureDeliveries(ctx, HandlerSent, HandlerScheduled)
 }
