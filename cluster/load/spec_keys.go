@@ -95,24 +95,19 @@ func (s *Spec) receivers() int {
 }
 
 // validateKeys validates the fields specific to workloads with keys.
-func (s *Spec) validateKeys() (errs []error) {
-	must := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf(format, args...))
-		}
-	}
+func (s *Spec) validateKeys(must func(ok bool, format string, args ...any)) {
 	if !s.Workload.HasKeys() {
 		must(s.Watchers == 0 && s.Watch == "" && s.Pace == 0 && !s.Random, "--random, --watchers, --watch and --pace: for put, get and watch only")
 		must(s.Keys == 0 || s.Workload != Sub, "--keys does not apply to sub")
 		if s.Keys == 0 || !s.Workload.spreads() {
-			return errs
+			return
 		}
 	}
 	must(s.KeySize >= defaultKeySize && s.KeySize <= 1024, "--key-size %d: want %d to 1024", s.KeySize, defaultKeySize)
 	must(!s.Random || s.Workload != Get, "--random does not apply to get, which always reads in random order")
 	must(s.Keys >= 1 && s.Keys <= 10_000_000, "--keys %d: want 1 to 10,000,000", s.Keys)
 	if s.Workload.spreads() {
-		return errs
+		return
 	}
 	must(s.Watchers >= 0 && s.Watchers <= 100_000, "--watchers %d: want 1 to 100,000", s.Watchers)
 	sharers, name := s.Watchers, "watchers"
@@ -126,10 +121,9 @@ func (s *Spec) validateKeys() (errs []error) {
 	must(s.Pace == 0 || (s.Workload == Put && s.Watchers > 0), "--pace %v: applies only to put with --watchers", s.Pace)
 	if s.Workload != Watch {
 		must(s.Watch == "", "--watch %s: applies only to the watch workload", s.Watch)
-		return errs
+		return
 	}
 	must(slices.Contains([]Watched{WatchKey, WatchPrefix}, s.Watch), "--watch %q: want key or prefix", s.Watch)
 	must(s.Watch != WatchKey || s.Keys == 1, "--keys %d: --watch key uses a single key; use --watch prefix for more", s.Keys)
 	must(s.Size >= MarkedSize, "--size %d: want at least %d, for the timestamp and marker of a watched value", s.Size, MarkedSize)
-	return errs
 }

@@ -39,15 +39,10 @@ func (s *Spec) fillQueue(fill func(*int, int)) {
 }
 
 // validateQueue validates the fields specific to the queue workloads.
-func (s *Spec) validateQueue() (errs []error) {
-	must := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf(format, args...))
-		}
-	}
+func (s *Spec) validateQueue(must func(ok bool, format string, args ...any)) {
 	if !s.Workload.HasQueue() {
 		must(s.Consumers == 0 && s.MaxInFlight == 0 && !s.Ordered, "--consumers, --max-in-flight and --ordered: for work and handle only")
-		return errs
+		return
 	}
 	must(s.Consumers >= 1 && s.Consumers <= 100_000, "--consumers %d: want 1 to 100,000", s.Consumers)
 	must(s.MaxInFlight >= 1 && s.MaxInFlight <= 100_000, "--max-in-flight %d: want 1 to 100,000", s.MaxInFlight)
@@ -57,5 +52,4 @@ func (s *Spec) validateQueue() (errs []error) {
 	must(!s.Ordered || s.Keys > 0, "--ordered requires --keys")
 	must(s.Workload != Work || (s.Duration == 0 && s.Rate == 0), "--duration and --rate do not apply to work, which consumes --messages as fast as possible")
 	must(s.Subscribers == 0 && s.Watchers == 0, "--subscribers and --watchers do not apply to a queue; use --consumers")
-	return errs
 }
