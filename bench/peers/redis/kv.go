@@ -10,11 +10,9 @@ import (
 	"io"
 	"net"
 	"strconv"
-	"sync"
 
 	"github.com/redis/rueidis"
 
-	"margay.dev/bench/peers/peer"
 	"margay.dev/cluster/load"
 )
 
@@ -60,41 +58,14 @@ func (s kv) Close() error {
 }
 
 func (s kv) Putter(ctx context.Context, _ int, done load.Done) (load.Putter, error) {
-	return s.commands(ctx, done, wholeSet)
+	return s.commands(ctx, done, wholeSet, s.spec.Size)
 }
 
 func (s kv) Getter(ctx context.Context, _ int, done load.Done) (load.Getter, error) {
 	if s.shared != nil {
 		return s.rueidisGetter(done), nil
 	}
-	return s.commands(ctx, done, s.wholeGet)
-}
-
-// commands sends SETs or GETs over one connection. It pipelines up to the window, or makes a round
-// trip each if the window is one.
-type commands struct {
-	*conn
-	prefix string
-	size   int
-	buf    []byte
-	read   []byte // read buffer of a round trip
-	whole  func(b []byte) (n int, failed, err error)
-	done   load.Done
-	under  *peer.UnderWay // nil if the window is one
-	ended  sync.WaitGroup
-}
-
-func (s kv) commands(ctx context.Context, done load.Done, whole func([]byte) (int, error, error)) (*commands, error) {
-	conn, err := connect(ctx, s.addr)
-	if err != nil {
-		return nil, err
-	}
-	c := &commands{conn: conn, prefix: s.key, read: make([]byte, 0, s.spec.Size+64), size: s.spec.Size, whole: whole, done: done}
-	if s.spec.InFlight > 1 {
-		c.under = peer.NewUnderWay(s.spec.InFlight, done)
-		c.ended.Go(func() { c.under.Fail(c.readResponses(c.under.Tell)) })
-	}
-	return c, nil
+	return s.commands(ctx, done, s.wholeGet, s.spec.Size)
 }
 
 func (c *commands) Put(_ context.Context, key string, value []byte, at int64) error {
@@ -119,108 +90,6 @@ func (c *commands) Get(_ context.Context, key string, at int64) error {
 func (c *commands) appendKey(b []byte, key string) []byte {
 	b = append(strconv.AppendInt(b, int64(len(c.prefix)+len(key)), 10), "\r\n"...)
 	return append(append(append(b, c.prefix...), key...), "\r\n"...)
-}
-
-func (c *commands) add(at int64) error {
-	if c.under == nil {
-		c.buf = c.buf[:0]
-		return nil
-	}
-	return c.under.Add(at)
-}
-
-func (c *commands) send(at int64) error {
-	if c.under == nil {
-		c.done(at, 1, c.roundTrip())
-		return nil
-	}
-	if len(c.buf) >= full {
-		c.write()
-	}
-	return nil
-}
-
-// Flush sends the buffered commands.
-func (c *commands) Flush(context.Context) error { //nolint:unparam // load.Flusher; what fails is told of command by command
-	c.write()
-	return nil
-}
-
-func (c *commands) write() {
-	if len(c.buf) == 0 || c.under == nil {
-		return
-	}
-	if _, err := c.nc.Write(c.buf); err != nil {
-		c.under.Fail(err)
-	}
-	c.buf = c.buf[:0]
-}
-
-var errOne = errors.New("the one answer")
-
-// roundTrip waits for the response in the calling goroutine, which avoids a wake-up.
-func (c *commands) roundTrip() error {
-	if _, err := c.nc.Write(c.buf); err != nil {
-		return err
-	}
-	var failed error
-	err := c.readWith(c.read, func(b []byte) (int, error) {
-		n, f, err := c.whole(b)
-		if err == nil && n > 0 {
-			failed, err = f, errOne
-		}
-		return n, err
-	})
-	if errors.Is(err, errOne) {
-		return failed
-	}
-	return err
-}
-
-// readResponses reports the responses of each read together, until the connection ends.
-func (c *commands) readResponses(tell func(n int, err error)) error {
-	return c.readWith(make([]byte, 0, max(64<<10, 4*(c.size+64))), func(b []byte) (used int, err error) {
-		good := 0
-		for {
-			n, failed, err := c.whole(b[used:])
-			if n == 0 || failed != nil || err != nil {
-				tell(good, nil)
-				good = 0
-			}
-			if n == 0 || err != nil {
-				return used, err
-			}
-			used += n
-			if failed != nil {
-				tell(1, failed)
-				continue
-			}
-			good++
-		}
-	})
-}
-
-// readWith reads until use fails, passing it all unconsumed bytes. buf must be able to hold a
-// response.
-func (c *commands) readWith(buf []byte, use func(b []byte) (used int, err error)) error {
-	for {
-		n, err := c.nc.Read(buf[len(buf):cap(buf)])
-		if err != nil {
-			if errors.Is(err, net.ErrClosed) {
-				err = errClosed
-			}
-			return err
-		}
-		buf = buf[:len(buf)+n]
-		used, err := use(buf)
-		if err != nil {
-			return err
-		}
-		buf = buf[:copy(buf, buf[used:])]
-		if len(buf) == cap(buf) {
-			return errProtocol // longer than any valid response
-		}
-	}
 }
 
 // wholeSet parses the response to a SET at the start of b. It returns its length, or 0 if it is
@@ -262,13 +131,6 @@ func (s kv) wholeGet(b []byte) (n int, failed, err error) {
 		failed = load.ValueError("a key", size, s.spec.Size)
 	}
 	return n, failed, nil
-}
-
-// Close closes the connection and fails the commands in flight.
-func (c *commands) Close() error {
-	err := c.conn.Close()
-	c.ended.Wait()
-	return err
 }
 
 // The ways to get.

@@ -162,7 +162,7 @@ func TestResponsesAreReadInAnyPieces(t *testing.T) {
 	const text = "$3\r\n1-0\r\n$4\r\n10-0\r\n-OOM no room\r\n$3\r\n2-0\r\n"
 	for cut := range len(text) + 1 {
 		var told []string
-		p := &pipe{under: peer.NewUnderWay(4, func(_ int64, n int, err error) {
+		p := &commands{whole: parseAddResponse, under: peer.NewUnderWay(4, func(_ int64, n int, err error) {
 			for range n {
 				told = append(told, map[bool]string{true: "good", false: "failed"}[err == nil])
 			}
@@ -185,7 +185,7 @@ func TestResponsesAreReadInAnyPieces(t *testing.T) {
 
 func TestUnexpectedResponsesEndTheConnection(t *testing.T) {
 	for _, text := range []string{":1\r\n", "+OK\r\n", "$-1\r\n", "$x\r\n", "$99999999999999999999\r\n", "\n"} {
-		p := &pipe{under: peer.NewUnderWay(1, load.Done(func(int64, int, error) {}))}
+		p := &commands{whole: parseAddResponse, under: peer.NewUnderWay(1, load.Done(func(int64, int, error) {}))}
 		if _, err := p.tell([]byte(text)); !errors.Is(err, errProtocol) {
 			t.Errorf("%q: %v", text, err)
 		}

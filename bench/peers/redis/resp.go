@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strconv"
 )
 
 // conn implements a few commands of the Redis protocol without allocating per message. A client
@@ -138,8 +137,8 @@ func number(b []byte) (n int, ok bool) {
 	return n, true
 }
 
-// itoa formats a command's argument.
-func itoa(n int) string { return strconv.Itoa(n) }
+// maxIDSize bounds the id of an entry.
+const maxIDSize = 1 << 10
 
 // parseAddResponse parses the response to an XADD at the start of b. It returns its length, or 0 if
 // it is incomplete, and the server's error if it is one.
@@ -154,7 +153,7 @@ func parseAddResponse(b []byte) (n int, failed, err error) {
 		return end + 1, serverError(line), nil
 	case '$':
 		size, ok := number(line)
-		if !ok || size < 0 || size > 1<<10 {
+		if !ok || size < 0 || size > maxIDSize {
 			return 0, nil, errProtocol
 		}
 		if n = end + 1 + size + len("\r\n"); n > len(b) {

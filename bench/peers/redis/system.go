@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -91,6 +92,32 @@ func (s *system) Close() error {
 	return err
 }
 
+func (s *system) Publisher(ctx context.Context, _ int, done load.Done) (load.Publisher, error) {
+	c, err := s.commands(ctx, done, parseAddResponse, maxIDSize)
+	if err != nil {
+		return nil, err
+	}
+	start := appendCommand(nil, "XADD", s.key, "*", field, "")
+	start = start[:len(start)-len("$0\r\n\r\n")]
+	return &adder{commands: c, start: fmt.Appendf(start, "$%d\r\n", s.spec.Size)}, nil
+}
+
+// adder publishes with XADD.
+type adder struct {
+	*commands
+	start []byte // the encoded command, up to the message
+}
+
+func (a *adder) Publish(_ context.Context, msg []byte, at int64) error {
+	if err := a.add(at); err != nil {
+		return err
+	}
+	a.buf = append(a.buf, a.start...)
+	a.buf = append(a.buf, msg...)
+	a.buf = append(a.buf, '\r', '\n')
+	return a.send(at)
+}
+
 // Subscribe reads the stream over its own connection and ignores sub.Connection, because a blocking
 // read occupies its connection.
 func (s *system) Subscribe(ctx context.Context, sub load.Subscription) (io.Closer, error) {
@@ -141,7 +168,7 @@ func (r *reader) Close() error {
 // run reads until the connection ends.
 func (r *reader) run() error {
 	for {
-		command := appendCommand(r.buf[:0], "XREAD", "COUNT", itoa(r.count), "BLOCK", "1000", "STREAMS", r.key, string(r.last))
+		command := appendCommand(r.buf[:0], "XREAD", "COUNT", strconv.Itoa(r.count), "BLOCK", "1000", "STREAMS", r.key, string(r.last))
 		r.buf = command
 		if _, err := r.nc.Write(command); err != nil {
 			return err
