@@ -29,8 +29,7 @@ type failover struct {
 }
 
 // measureFailover starts a cluster, kills its leaders and prints the times as JSON.
-func measureFailover(args []string) (err error) {
-	ctx := context.Background()
+func measureFailover(args []string) error {
 	f := &failover{stream: "failover", prefix: "failover."}
 	fs := flag.NewFlagSet("nats failover", flag.ExitOnError)
 	dir := fs.String("dir", "", "a new data directory (required)")
@@ -39,18 +38,31 @@ func measureFailover(args []string) (err error) {
 	if fs.Parse(args) != nil || *dir == "" {
 		return errors.New("-dir is required")
 	}
-	if f.cluster, err = startCluster(ctx, *dir, modeDefault); err != nil {
+	return killLeaders(*dir, *kills, func(ctx context.Context, c *cluster, js jetstream.JetStream) (load.Replicated, error) {
+		f.cluster, f.js = c, js
+		return f, f.create(ctx)
+	})
+}
+
+// killLeaders starts a cluster in dir, measures the failovers of the logs that prepare creates, and
+// prints the result.
+func killLeaders(dir string, kills int, prepare func(context.Context, *cluster, jetstream.JetStream) (load.Replicated, error)) (err error) {
+	ctx := context.Background()
+	c, err := startCluster(ctx, dir, modeDefault)
+	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.stop()) }()
-	if f.js, err = connect(f.names()[0]); err != nil {
+	defer func() { err = errors.Join(err, c.stop()) }()
+	js, err := connect(c.names()[0])
+	if err != nil {
 		return err
 	}
-	version := f.js.Conn().ConnectedServerVersion()
-	if err := f.create(ctx); err != nil {
+	version := js.Conn().ConnectedServerVersion()
+	logs, err := prepare(ctx, c, js)
+	if err != nil {
 		return err
 	}
-	result, err := load.Failover(ctx, f, *kills)
+	result, err := load.Failover(ctx, logs, kills)
 	if err != nil {
 		return err
 	}

@@ -5,11 +5,9 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -32,8 +30,8 @@ type fullFailover struct {
 }
 
 // measureFullFailover is like measureFailover for several streams that hold data.
-func measureFullFailover(args []string) (err error) {
-	ctx, f := context.Background(), &fullFailover{}
+func measureFullFailover(args []string) error {
+	f := &fullFailover{}
 	fs := flag.NewFlagSet("nats full-failover", flag.ExitOnError)
 	fs.StringVar(&f.dir, "dir", "", "a new data directory (required)")
 	kills := fs.Int("kills", 5, "leaders to kill")
@@ -42,30 +40,20 @@ func measureFullFailover(args []string) (err error) {
 	if fs.Parse(args) != nil || f.dir == "" || *streams < 1 {
 		return errors.New("-dir is required, and -streams must be at least 1")
 	}
-	if f.cluster, err = startCluster(ctx, f.dir, modeDefault); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.stop()) }()
-	if f.js, err = connect(f.names()[0]); err != nil {
-		return err
-	}
-	version := f.js.Conn().ConnectedServerVersion()
-	for i := range *streams {
-		name := fmt.Sprint("failover-", i)
-		if _, err := f.js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Replicas: replicas}); err != nil {
-			return err
+	return killLeaders(f.dir, *kills, func(ctx context.Context, c *cluster, js jetstream.JetStream) (load.Replicated, error) {
+		f.cluster, f.js = c, js
+		for i := range *streams {
+			name := fmt.Sprint("failover-", i)
+			if _, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Replicas: replicas}); err != nil {
+				return nil, err
+			}
+			f.streams = append(f.streams, name)
 		}
-		f.streams = append(f.streams, name)
-	}
-	if err := f.fill(*mebibytes); err != nil {
-		return fmt.Errorf("fill the streams: %w", err)
-	}
-	result, err := load.Failover(ctx, f, *kills)
-	if err != nil {
-		return err
-	}
-	result.System = "nats-server " + version
-	return json.NewEncoder(os.Stdout).Encode(result)
+		if err := f.fill(*mebibytes); err != nil {
+			return nil, fmt.Errorf("fill the streams: %w", err)
+		}
+		return f, nil
+	})
 }
 
 // fill publishes in rounds, each of which adds 256 KiB to every stream.

@@ -39,12 +39,8 @@ func chooseKVVia(via string, spec load.Spec) (string, error) {
 }
 
 func (s *system) openKV(ctx context.Context, history uint8, share int) (_ load.System, err error) {
-	if s.nc, err = s.dial(); err != nil {
+	if err := s.connectMain(); err != nil {
 		return nil, err
-	}
-	s.server = s.nc.ConnectedServerVersion()
-	if s.js, err = jetstream.New(s.nc); err != nil {
-		return nil, fmt.Errorf("jetstream: %w", err)
 	}
 	k := &kv{system: s, share: share}
 	conf := jetstream.KeyValueConfig{Bucket: s.place, History: history, Storage: jetstream.FileStorage, Replicas: s.replicas()}
@@ -63,14 +59,7 @@ func (k *kv) String() string {
 }
 
 func (k *kv) Close() error {
-	var err error
-	if k.bucket != nil && !k.keep {
-		ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
-		defer cancel()
-		err = k.js.DeleteKeyValue(ctx, k.place)
-	}
-	k.keep = true // there is no separate stream
-	return errors.Join(err, k.system.Close())
+	return k.closeAfter(func(ctx context.Context) error { return k.js.DeleteKeyValue(ctx, k.place) })
 }
 
 // subject returns the subject of a key's values, to which KeyValue.Put publishes.

@@ -7,10 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"margay.dev/cluster/load"
@@ -102,21 +100,7 @@ func (q *queue) Consume(ctx context.Context, c load.Consumer) (io.Closer, error)
 	if err != nil {
 		return nil, fmt.Errorf("consume: %w", err)
 	}
-	closed := nc.StatusChanged(nats.CLOSED)
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		select {
-		case <-closed:
-			end.failed(errClosed)
-		case <-cc.Closed():
-		}
-	})
-	return closer(func() error {
-		end.closed()
-		cc.Stop()
-		watching.Wait()
-		return nil
-	}), nil
+	return superviseConsumer(nc, cc, end), nil
 }
 
 // Left asks the server.

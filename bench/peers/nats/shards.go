@@ -30,13 +30,10 @@ type sharded struct {
 	leaders []string // host and port
 }
 
-func (s *system) openSharded(ctx context.Context) (_ load.System, err error) {
-	if s.nc, err = s.dial(); err != nil {
+func (s *system) openSharded(ctx context.Context) (load.System, error) {
+	s.via = viaAsync
+	if err := s.connectMain(); err != nil {
 		return nil, err
-	}
-	s.server, s.via = s.nc.ConnectedServerVersion(), viaAsync
-	if s.js, err = jetstream.New(s.nc); err != nil {
-		return nil, fmt.Errorf("jetstream: %w", err)
 	}
 	x := &sharded{system: s, leaders: make([]string, s.spec.Shards)}
 	for i := range s.spec.Shards {
@@ -104,14 +101,9 @@ func (x *sharded) Subscribe(ctx context.Context, sub load.Subscription) (io.Clos
 }
 
 func (x *sharded) Close() error {
-	var err error
-	if !x.keep {
-		ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
-		defer cancel()
-		err = x.each(func(i int) error { return x.js.DeleteStream(ctx, x.names[i]) })
-	}
-	x.keep = true // the system has no stream of its own
-	return errors.Join(err, x.system.Close())
+	return x.closeAfter(func(ctx context.Context) error {
+		return x.each(func(i int) error { return x.js.DeleteStream(ctx, x.names[i]) })
+	})
 }
 
 // shardedPublisher has a publisher for each stream. Those with the same leader share a connection.

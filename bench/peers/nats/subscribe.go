@@ -95,6 +95,12 @@ func (s *system) replay(ctx context.Context, nc *nats.Conn, sub load.Subscriptio
 	if err != nil {
 		return nil, fmt.Errorf("consume: %w", err)
 	}
+	return superviseConsumer(nc, cc, end), nil
+}
+
+// superviseConsumer reports the loss of a consumer's connection to end, until the returned closer
+// stops the consumer.
+func superviseConsumer(nc *nats.Conn, cc jetstream.ConsumeContext, end *once) io.Closer {
 	closed := nc.StatusChanged(nats.CLOSED)
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -109,7 +115,7 @@ func (s *system) replay(ctx context.Context, nc *nats.Conn, sub load.Subscriptio
 		cc.Stop()
 		watching.Wait()
 		return nil
-	}), nil
+	})
 }
 
 // push makes the server send the whole stream to a subject as fast as the connection allows. The

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"net/url"
 	"sync"
 	"time"
@@ -156,7 +155,8 @@ func chooseVia(via string, spec load.Spec) (string, error) {
 	return via, nil
 }
 
-func (s *system) open(ctx context.Context) (err error) {
+// connectMain opens the connection that creates and deletes the streams.
+func (s *system) connectMain() (err error) {
 	if s.nc, err = s.dial(); err != nil {
 		return err
 	}
@@ -166,6 +166,13 @@ func (s *system) open(ctx context.Context) (err error) {
 	}
 	if s.js, err = jetstream.New(s.nc); err != nil {
 		return fmt.Errorf("jetstream: %w", err)
+	}
+	return nil
+}
+
+func (s *system) open(ctx context.Context) error {
+	if err := s.connectMain(); err != nil || s.via == viaCore {
+		return err
 	}
 	cfg := jetstream.StreamConfig{
 		Name:              s.place,
@@ -238,11 +245,15 @@ func (s *system) String() string {
 }
 
 func (s *system) Close() error {
-	var err error
+	return s.closeAfter(func(ctx context.Context) error { return s.js.DeleteStream(ctx, s.place) })
+}
+
+// closeAfter calls remove unless the run's data is to be kept, and then closes the connections.
+func (s *system) closeAfter(remove func(context.Context) error) (err error) {
 	if s.js != nil && !s.keep {
 		ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
 		defer cancel()
-		err = s.js.DeleteStream(ctx, s.place)
+		err = remove(ctx)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -260,5 +271,3 @@ func (s *system) Close() error {
 type closer func() error
 
 func (c closer) Close() error { return c() }
-
-var _ io.Closer = closer(nil)
