@@ -102,11 +102,6 @@ func (n *Node) Load(transport string) margay.Config {
 	return margay.Config{Context: n.context, Address: n.address(transport)}
 }
 
-// Remove deletes a stream.
-func (n *Node) Remove(ctx context.Context, name string) error {
-	return n.api.DeleteStream(ctx, n.context.Tenant, n.context.Namespace, name, 0)
-}
-
 // plainURL returns the URL at which a single node on loopback serves a client without its CA.
 func (n *Node) plainURL() string { return strings.Replace(n.context.HTTP, "https://", "http://", 1) }
 

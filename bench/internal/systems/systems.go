@@ -45,7 +45,6 @@ type Load struct {
 	Rate                                 float64
 	Messages                             int64
 	Duration, Warmup                     string
-	Place                                string
 	Transport, Fsync, Storage, Mode, Via string
 	TLS                                  bool
 }

@@ -246,13 +246,6 @@ func (s *summer) bytes(b []byte) {
 	}
 }
 
-// Mix adds a word to a fingerprint. A system can use it to combine several.
-func Mix(h, v uint64) uint64 {
-	s := summer{h: h}
-	s.word(v)
-	return s.h
-}
-
 // sumBytes returns a function that fingerprints a number of the given size.
 func sumBytes(size uintptr) func(*summer, unsafe.Pointer) {
 	switch size {
