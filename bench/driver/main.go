@@ -145,18 +145,8 @@ func each(ctx context.Context, nd *node.Node, what, transport string, n int) (in
 	if err := open(ctx, first); err != nil {
 		return 0, err
 	}
-	before, err := nd.Held(ctx)
-	if err != nil {
-		return 0, err
-	}
-	if err := open(ctx, n); err != nil {
-		return 0, err
-	}
-	after, err := nd.Held(ctx)
-	if err != nil {
-		return 0, err
-	}
-	return (after - before) / int64(n), nil
+	grown, err := nd.Growth(ctx, func() error { return open(ctx, n) })
+	return grown / int64(n), err
 }
 
 // lanesEach is how many subscriptions share a connection.

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -65,7 +66,7 @@ func drive(ctx context.Context, args []string, out io.Writer) error {
 	r.System = "raw " + o.kind.String()
 	r.Spec.Workload, r.Spec.Size, r.Spec.InFlight, r.Spec.Duration = load.Workload(o.workload), o.size, o.inFlight, o.duration
 	account(r, proc.CPU(0)-ours, proc.CPU(o.pid)-theirs, o.pid)
-	return printJSON(out, r)
+	return json.NewEncoder(out).Encode(r)
 }
 
 // once measures over a new connection.
@@ -132,7 +133,7 @@ func idle(ctx context.Context, o driving, out io.Writer) error {
 	if o.pid != 0 {
 		r.RSSPerConnection = (proc.RSS(o.pid) - rss) / int64(o.connections)
 	}
-	return printJSON(out, r)
+	return json.NewEncoder(out).Encode(r)
 }
 
 // Idle is the output of `--workload idle`.

@@ -8,7 +8,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -65,8 +64,4 @@ func serving(ctx context.Context, args []string, in io.Reader, out io.Writer) er
 		return err
 	}
 	return raw.Serve(ctx, l)
-}
-
-func printJSON(out io.Writer, v any) error {
-	return json.NewEncoder(out).Encode(v)
 }

@@ -37,19 +37,14 @@ func (m *measurer) delayFiltered(ctx context.Context) error {
 		return err
 	}
 	defer waiting.Close()
-	before, err := m.node.Held(ctx)
-	if err != nil {
-		return err
-	}
 	pair := []client.Record{{Key: []byte(workers), Value: m.message(0), Delay: ahead}, {Key: []byte(other)}}
-	if err := m.pushEach(ctx, queue, 2*m.messages, func(i int) client.Record { return pair[i%2] }); err != nil {
-		return err
-	}
-	after, err := m.node.Held(ctx)
+	grown, err := m.node.Growth(ctx, func() error {
+		return m.pushEach(ctx, queue, 2*m.messages, func(i int) client.Record { return pair[i%2] })
+	})
 	if err != nil {
 		return err
 	}
-	m.r.FilteredDelayedBytes = float64(after-before) / float64(m.messages)
+	m.r.FilteredDelayedBytes = float64(grown) / float64(m.messages)
 	begin := time.Now()
 	if _, err := m.queue(queue).Push(ctx, client.Record{Key: []byte(workers), Value: m.message(fresh)}); err != nil {
 		return err
@@ -72,23 +67,18 @@ func (m *measurer) makeFiltered(ctx context.Context) error {
 	if err := m.node.Queue(ctx, perDevice); err != nil {
 		return err
 	}
-	before, err := m.node.Held(ctx)
-	if err != nil {
-		return err
-	}
-	var making errgroup.Group
-	making.SetLimit(makers)
-	for i := range m.groups {
-		making.Go(func() error {
-			cfg := client.GroupConfig{Filter: client.MatchKeys(fmt.Sprintf("device/%d/#", i))}
-			return m.queue(perDevice).Group(fmt.Sprint("device-", i)).Ensure(ctx, cfg)
-		})
-	}
-	if err := making.Wait(); err != nil {
-		return err
-	}
-	after, err := m.node.Held(ctx)
-	m.r.FilteredBytes = float64(after-before) / float64(m.groups)
+	grown, err := m.node.Growth(ctx, func() error {
+		var making errgroup.Group
+		making.SetLimit(makers)
+		for i := range m.groups {
+			making.Go(func() error {
+				cfg := client.GroupConfig{Filter: client.MatchKeys(fmt.Sprintf("device/%d/#", i))}
+				return m.queue(perDevice).Group(fmt.Sprint("device-", i)).Ensure(ctx, cfg)
+			})
+		}
+		return making.Wait()
+	})
+	m.r.FilteredBytes = float64(grown) / float64(m.groups)
 	return err
 }
 

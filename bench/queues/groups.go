@@ -28,23 +28,18 @@ func (m *measurer) makeGroups(ctx context.Context) error {
 			return err
 		}
 	}
-	before, err := m.node.Held(ctx)
+	grown, err := m.node.Growth(ctx, func() error {
+		making, untilFailure := errgroup.WithContext(ctx)
+		making.SetLimit(makers)
+		for i := range m.groups {
+			making.Go(func() error { return m.group(untilFailure, name(i), fmt.Sprintf("group-%d", i)) })
+		}
+		return making.Wait()
+	})
 	if err != nil {
 		return err
 	}
-	making, untilFailure := errgroup.WithContext(ctx)
-	making.SetLimit(makers)
-	for i := range m.groups {
-		making.Go(func() error { return m.group(untilFailure, name(i), fmt.Sprintf("group-%d", i)) })
-	}
-	if err := making.Wait(); err != nil {
-		return err
-	}
-	after, err := m.node.Held(ctx)
-	if err != nil {
-		return err
-	}
-	m.r.Groups, m.r.GroupBytes = m.groups, float64(after-before)/float64(m.groups)
+	m.r.Groups, m.r.GroupBytes = m.groups, float64(grown)/float64(m.groups)
 	m.r.GroupsCPU, err = m.watch(ctx)
 	return err
 }

@@ -144,7 +144,7 @@ func (p planner) slowWatchers() row {
 
 // manyKeys returns the row that bench/keys measures.
 func (p planner) manyKeys() row {
-	r := bounded("cache-keys", "A cache of 1,000,000 keys", p.Keys("-json", "-overwrites", "3", p.quickFlag()),
+	r := bounded("cache-keys", "A cache of 1,000,000 keys", p.OwnNode("keys", "-json", "-overwrites", "3", p.quickFlag()),
 		bound{"fill_rate", "puts of new keys", "/s", 0},
 		bound{"open_stopped_seconds", "start to first get, after a clean stop", "s", 2},
 		bound{"open_killed_seconds", "start to first get, after `kill -9`", "s", 5},

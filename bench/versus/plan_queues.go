@@ -167,7 +167,7 @@ func (p planner) handling() row {
 // manyMessages returns the row that bench/queues measures.
 func (p planner) manyMessages() row {
 	const id, ranges = "queue-many", "consume rate with 100,000 settled ranges, relative to none"
-	r := bounded(id, "Large queues", p.Queues("-json", "-idle", "3s", "-due", "3s", p.quickFlag()),
+	r := bounded(id, "Large queues", p.OwnNode("queues", "-json", "-idle", "3s", "-due", "3s", p.quickFlag()),
 		bound{"work_rate", "consume rate of one consumer", "/s", 0},
 		bound{"ranges_ratio", ranges, "times", 0},
 		bound{"delayed_cpu_percent", "idle CPU with 1,000,000 delayed messages", "%", 1},

@@ -63,38 +63,35 @@ func (n *Node) address(transport string) string {
 
 // Stream creates a stream with one shard unless it exists, and returns its full name.
 func (n *Node) Stream(ctx context.Context, name, storage string) (string, error) {
-	return n.stream(ctx, control.StreamSpec{Name: name, Storage: &storage, Fsync: new(control.FsyncNever)})
+	return n.stream(ctx, control.LogSpec{Name: name, Storage: &storage, Fsync: new(control.FsyncNever)})
 }
 
 // FlushedStream is like [Node.Stream], for a stream with the default settings.
 func (n *Node) FlushedStream(ctx context.Context, name string) (string, error) {
-	return n.stream(ctx, control.StreamSpec{Name: name})
+	return n.stream(ctx, control.LogSpec{Name: name})
 }
 
-func (n *Node) stream(ctx context.Context, spec control.StreamSpec) (string, error) {
-	_, err := n.api.CreateStream(ctx, n.context.Tenant, n.context.Namespace, spec)
-	if e := client.AsError(err); err != nil && (e == nil || e.Code != code.AlreadyExists) {
-		return "", err
+func (n *Node) stream(ctx context.Context, spec control.LogSpec) (string, error) {
+	return control.FullName(n.context.Tenant, n.context.Namespace, spec.Name), n.ensure(ctx, control.PresetStream, spec)
+}
+
+// ensure creates a log unless it exists.
+func (n *Node) ensure(ctx context.Context, preset string, spec control.LogSpec) error {
+	_, err := n.api.Logs(preset).Create(ctx, n.context.Tenant, n.context.Namespace, spec)
+	if e := client.AsError(err); e != nil && e.Code == code.AlreadyExists {
+		return nil
 	}
-	return control.FullName(n.context.Tenant, n.context.Namespace, spec.Name), nil
+	return err
 }
 
 // Cache creates a flushed cache with the given number of shards, unless it exists.
 func (n *Node) Cache(ctx context.Context, name string, shards int) error {
-	_, err := n.api.CreateCache(ctx, n.context.Tenant, n.context.Namespace, control.CacheSpec{Name: name, Shards: &shards})
-	if e := client.AsError(err); err != nil && (e == nil || e.Code != code.AlreadyExists) {
-		return err
-	}
-	return nil
+	return n.ensure(ctx, control.PresetCache, control.LogSpec{Name: name, Shards: &shards})
 }
 
 // Queue creates a flushed queue with one shard, unless it exists.
 func (n *Node) Queue(ctx context.Context, name string) error {
-	_, err := n.api.Logs(control.PresetQueue).Create(ctx, n.context.Tenant, n.context.Namespace, control.LogSpec{Name: name})
-	if e := client.AsError(err); err != nil && (e == nil || e.Code != code.AlreadyExists) {
-		return err
-	}
-	return nil
+	return n.ensure(ctx, control.PresetQueue, control.LogSpec{Name: name})
 }
 
 // Load returns the load generator's configuration for the node, over quic or tls.
@@ -107,6 +104,19 @@ func (n *Node) plainURL() string { return strings.Replace(n.context.HTTP, "https
 
 // Held returns the node's live heap and stacks after a collection, in bytes.
 func (n *Node) Held(ctx context.Context) (int64, error) { return n.HeldAt(ctx, n.plainURL()) }
+
+// Growth returns the bytes by which [Node.Held] has grown once work has returned.
+func (n *Node) Growth(ctx context.Context, work func() error) (int64, error) {
+	before, err := n.Held(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if err := work(); err != nil {
+		return 0, err
+	}
+	after, err := n.Held(ctx)
+	return after - before, err
+}
 
 // HeldAt is like [Node.Held], for the broker of a cluster that has the given base URL.
 func (n *Node) HeldAt(ctx context.Context, base string) (int64, error) {

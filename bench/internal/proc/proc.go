@@ -62,31 +62,20 @@ func parseCPU(stat []byte) time.Duration {
 }
 
 // RSS returns the resident memory of a process, in bytes.
-func RSS(pid int) int64 {
-	b, err := os.ReadFile(path(pid, "status"))
-	if err != nil {
-		return 0
-	}
-	for line := range strings.Lines(string(b)) {
-		if rest, ok := strings.CutPrefix(line, "VmRSS:"); ok {
-			var kb int64
-			if _, err := fmt.Sscan(rest, &kb); err == nil {
-				return kb << 10
-			}
-		}
-	}
-	return 0
-}
+func RSS(pid int) int64 { return number(pid, "status", "VmRSS") << 10 }
 
 // Written returns the bytes that a process has caused to be sent to disks. A page counts each time that
 // it becomes dirty.
-func Written(pid int) int64 {
-	b, err := os.ReadFile(path(pid, "io"))
+func Written(pid int) int64 { return number(pid, "io", "write_bytes") }
+
+// number returns the number that follows a field's name, which must not be in the file's first line.
+func number(pid int, file, field string) int64 {
+	b, err := os.ReadFile(path(pid, file))
 	if err != nil {
 		return 0
 	}
 	var n int64
-	_, rest, _ := strings.Cut(string(b), "\nwrite_bytes:")
+	_, rest, _ := strings.Cut(string(b), "\n"+field+":")
 	_, _ = fmt.Sscan(rest, &n) // zero if the field is missing
 	return n
 }

@@ -210,17 +210,10 @@ func (b Binaries) Storage(args ...string) Job {
 	}}
 }
 
-// Keys runs bench/keys, which starts, stops and kills its own node.
-func (b Binaries) Keys(args ...string) Job {
+// OwnNode runs bench/keys or bench/queues, which start, stop and kill their own node.
+func (b Binaries) OwnNode(program string, args ...string) Job {
 	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
-		return launch.Command{Argv: append([]string{b.path("keys"), "-data", dir, "-binaries", string(b)}, args...)}
-	}}
-}
-
-// Queues runs bench/queues, which starts, stops and kills its own node.
-func (b Binaries) Queues(args ...string) Job {
-	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
-		return launch.Command{Argv: append([]string{b.path("queues"), "-data", dir, "-binaries", string(b)}, args...)}
+		return launch.Command{Argv: append([]string{b.path(program), "-data", dir, "-binaries", string(b)}, args...)}
 	}}
 }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+
+	"margay.dev/cluster/load"
 )
 
 // Format formats a value with three significant digits and its unit.
@@ -62,13 +64,7 @@ func digits(v float64) string {
 func Ratio(v float64) string { return digits(v) + "x" }
 
 // Count formats an integer with commas between thousands.
-func Count(n int) string {
-	s := strconv.Itoa(n)
-	for at := len(s) - 3; at > 0 && s[at-1] != '-'; at -= 3 {
-		s = s[:at] + "," + s[at:]
-	}
-	return s
-}
+func Count(n int) string { return load.Thousands(int64(n)) }
 
 // Plural formats a count with the singular or plural noun.
 func Plural(n int, one, many string) string {
