@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"slices"
@@ -35,8 +34,7 @@ type options struct {
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	var o options
-	fs := flag.NewFlagSet("decode", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("decode", errOut)
 	fs.IntVar(&o.records, "records", 500_000, "records in the stream")
 	fs.IntVar(&o.rounds, "rounds", 3, "readings of the stream in each way")
 	if err := o.Parse(fs, args); err != nil {

@@ -7,7 +7,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -64,8 +63,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 
 func parse(args []string, errOut io.Writer) (*options, error) {
 	o := &options{progress: program.Progress(errOut)}
-	fs := flag.NewFlagSet("fleet", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("fleet", errOut)
 	fs.StringVar(&o.binaries, "binaries", "", "directory with the programs margay and nats (required)")
 	fs.StringVar(&o.baseline, "baseline", "", "directory with another release's margay and fleet, for the systems quic-baseline and tls-baseline")
 	fs.StringVar(&o.data, "data", "", "directory for the servers' data (default: that for temporary files)")

@@ -16,7 +16,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -48,8 +47,7 @@ type options struct {
 }
 
 func parse(args []string, errOut io.Writer) (o options, err error) {
-	fs := flag.NewFlagSet("kafka", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("kafka", errOut)
 	o.spec = load.Flags(fs, "")
 	fs.StringVar(&o.brokers, "brokers", "", "comma-separated addresses of a running cluster with at least three brokers")
 	fs.StringVar(&o.cluster.Binary, "margay", "", "the margay binary to start a cluster with")

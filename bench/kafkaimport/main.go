@@ -11,7 +11,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -41,8 +40,7 @@ type bench struct {
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) {
 	b := &bench{row: program.Progress(out)}
-	fs := flag.NewFlagSet("kafkaimport", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("kafkaimport", errOut)
 	fs.StringVar(&b.binary, "margay", "bin/margay", "the margay binary")
 	fs.IntVar(&b.records, "records", 400_000, "records of 1,000 bytes in the backlog")
 	fs.IntVar(&b.partitions, "partitions", 8, "partitions of the backlog")

@@ -8,7 +8,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"time"
@@ -33,8 +32,7 @@ type options struct {
 }
 
 func parse(args []string, errOut io.Writer) (o options, err error) {
-	fs := flag.NewFlagSet("keys", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("keys", errOut)
 	fs.IntVar(&o.keys, "keys", 1_000_000, "keys in the cache")
 	fs.IntVar(&o.keySize, "key-size", 32, "bytes of a key")
 	fs.IntVar(&o.size, "size", 128, "bytes of a value")

@@ -21,7 +21,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -51,8 +50,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	if len(args) > 0 && args[0] == "standby" {
 		return runStandby(ctx, args[1:], out, errOut)
 	}
-	fs := flag.NewFlagSet("lossy", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("lossy", errOut)
 	binaries := fs.String("binaries", "bin", "directory containing a margay binary")
 	dir := fs.String("dir", "", "a new directory for the node")
 	rtt := fs.Duration("rtt", 40*time.Millisecond, "round-trip time")

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/proc"
+	"margay.dev/bench/internal/program"
 	"margay.dev/client"
 	"margay.dev/internal/netem"
 	"margay.dev/wire/control"
@@ -38,8 +38,7 @@ type standbyRow struct {
 
 func runStandby(ctx context.Context, args []string, out, errOut io.Writer) (err error) {
 	var b standbyBench
-	fs := flag.NewFlagSet("lossy standby", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("lossy standby", errOut)
 	only := fs.String("only", "lag,copy,publish,promote,idle", "rows to measure; promote includes the memory")
 	fs.StringVar(&b.binaries, "binaries", "bin", "directory containing a margay binary")
 	fs.StringVar(&b.dir, "dir", "", "directory for temporary data, with space for twice -data-mib")

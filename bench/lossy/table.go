@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -39,8 +38,7 @@ type table struct {
 
 func runTable(ctx context.Context, args []string, out, errOut io.Writer) (err error) {
 	t := &table{progress: program.Progress(errOut)}
-	fs := flag.NewFlagSet("lossy table", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("lossy table", errOut)
 	fs.StringVar(&t.binaries, "binaries", "bin", "directory containing margay and nats")
 	only := fs.String("only", allRows, "rows to run")
 	if err := fs.Parse(args); err != nil {

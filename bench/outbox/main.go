@@ -9,7 +9,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"time"
@@ -33,8 +32,7 @@ type options struct {
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) {
 	var o options
-	fs := flag.NewFlagSet("outbox", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("outbox", errOut)
 	fs.IntVar(&o.rows, "rows", 20_000, "rows of the small backlog, up to 100000; the large one has ten times as many")
 	fs.IntVar(&o.rate, "rate", 200, "transactions a second while the delay is measured")
 	fs.DurationVar(&o.duration, "duration", 8*time.Second, "length of each measurement of the delay")

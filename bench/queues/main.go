@@ -8,7 +8,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"io"
 	"time"
@@ -34,8 +33,7 @@ type options struct {
 }
 
 func parse(args []string, errOut io.Writer) (o options, err error) {
-	fs := flag.NewFlagSet("queues", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("queues", errOut)
 	fs.IntVar(&o.messages, "messages", 1_000_000, "messages to delay by an hour")
 	fs.IntVar(&o.size, "size", 128, "bytes of a message")
 	fs.DurationVar(&o.idle, "idle", 10*time.Second, "how long to measure idle CPU")

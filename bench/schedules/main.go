@@ -7,7 +7,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"time"
@@ -38,8 +37,7 @@ type options struct {
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	var o options
-	fs := flag.NewFlagSet("schedules", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("schedules", errOut)
 	fs.IntVar(&o.schedules, "schedules", 100_000, "schedules in the queue")
 	// The runtime collects garbage every two minutes even if idle, and that is most of the cost.
 	fs.DurationVar(&o.duration, "duration", 4*time.Minute, "length of each measurement of the idle node")

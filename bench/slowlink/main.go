@@ -12,7 +12,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -35,8 +34,7 @@ func main() { program.Main("slowlink", run) }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	r := runner{print: program.Progress(out), only: regexp.MustCompile("")}
-	fs := flag.NewFlagSet("slowlink", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("slowlink", errOut)
 	fs.StringVar(&r.dir, "dir", "bin/slowlink", "directory of the compiled Go tests, which also receives the logs")
 	fs.StringVar(&r.python, "python", "python3", "an interpreter with pytest")
 	fs.IntVar(&r.parallel, "parallel", 16, "number of concurrent namespaces; one with a cluster counts as four")

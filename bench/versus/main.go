@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -48,8 +47,7 @@ type options struct {
 }
 
 func parse(args []string, errOut io.Writer) (o options, err error) {
-	fs := flag.NewFlagSet("versus", flag.ContinueOnError)
-	fs.SetOutput(errOut)
+	fs := program.Flags("versus", errOut)
 	fs.IntVar(&o.rounds, "rounds", 5, "how many rounds")
 	fs.StringVar(&o.only, "only", "", "comma-separated rows, row prefixes or cells to measure (-list shows them); with -out, the other rows of an existing report are kept")
 	fs.BoolVar(&o.all, "all", false, "include the rows and cells that the report omits")

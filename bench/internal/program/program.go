@@ -59,3 +59,10 @@ func Numbers(list string) (all []int) {
 	}
 	return all
 }
+
+// Flags returns an empty set of flags that prints its help to errOut, and returns its errors.
+func Flags(name string, errOut io.Writer) *flag.FlagSet {
+	fs := flag.NewFlagSet(name, flag.ContinueOnError)
+	fs.SetOutput(errOut)
+	return fs
+}
