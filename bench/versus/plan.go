@@ -62,6 +62,15 @@ func bytesRate(c cell) cell {
 	return c
 }
 
+// variant appends to the ids and the systems of cells, and returns them.
+func variant(cells []cell, id, system string) []cell {
+	for i := range cells {
+		cells[i].ID += id
+		cells[i].System += ", " + system
+	}
+	return cells
+}
+
 // The names of the cells that most rows have.
 const (
 	mq = "margay-quic"

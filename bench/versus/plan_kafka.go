@@ -46,7 +46,14 @@ func (p planner) kafka() []row {
 	}
 }
 
-func peersOverQUIC() []string { return []string{"-set", "cluster.peer_transport=quic"} }
+// listenerCells returns the listener's cells for each transport between brokers. args are for franz-go.
+func (p planner) listenerCells(l systems.Load, args []string) []cell {
+	quicArgs := slices.Concat(args, []string{"-set", "cluster.peer_transport=quic"})
+	overTLS := rate(listenerCell, "Margay, franz-go", p.MargayKafka(l, args...), "")
+	overQUIC := rate(listenerQUICCell, "Margay, franz-go, QUIC between brokers", p.MargayKafka(l, quicArgs...), "")
+	overTLS.hasBaseline, overQUIC.hasBaseline = true, true
+	return []cell{overTLS, overQUIC}
+}
 
 // kafkaBulk compares 12 partitions with one, and counts the bytes that reach the disk.
 func (p planner) kafkaBulk() row {
@@ -148,11 +155,7 @@ func (p planner) kafkaRow(id, what string, l systems.Load, args ...string) row {
 		Note: "franz-go is idempotent, with acks=all on three replicas, over plain TCP. Unless stated, it does not linger " +
 			"or compress, and has 2,000 records in flight. On 12 partitions, produced records have random keys.",
 	}
-	listener := rate(listenerCell, "Margay, franz-go", p.MargayKafka(l, args...), "")
-	listener.hasBaseline = true
-	overQUIC := rate(listenerQUICCell, "Margay, franz-go, QUIC between brokers", p.MargayKafka(l, slices.Concat(args, peersOverQUIC())...), "")
-	overQUIC.hasBaseline = true
-	cells := []cell{listener, overQUIC}
+	cells := p.listenerCells(l, args)
 	r.Claims = append(r.Claims, also(claim(id, listenerCell, listenerQUICCell, "TLS over QUIC between brokers", 1)))
 	if len(args) == 0 {
 		l.Transport = "tls"
@@ -218,13 +221,7 @@ func (p planner) bulkRow(id, what string, target bulkTarget, l systems.Load, arg
 		Note: "franz-go is idempotent, with acks=all on three replicas, over plain TCP. It lingers for 10 ms, " +
 			"buffers 50,000 records, and compresses only if stated.",
 	}
-	cells := []cell{
-		rate(listenerCell, "Margay, franz-go", p.MargayKafka(l, args...), ""),
-		rate(listenerQUICCell, "Margay, franz-go, QUIC between brokers", p.MargayKafka(l, slices.Concat(args, peersOverQUIC())...), ""),
-	}
-	for i := range cells {
-		cells[i].hasBaseline = true
-	}
+	cells := p.listenerCells(l, args)
 	if p.kafkaBrokers != "" {
 		cells = append(cells, rate(clusterCell, "Kafka cluster, franz-go", p.Kafka(p.kafkaBrokers, l, args...), ""))
 		r.Claims = []table.Claim{

@@ -14,7 +14,10 @@ import (
 
 // caching returns the rows for puts, gets and large caches.
 func (p planner) caching() []row {
-	return slices.Concat(p.putting(), p.getting(), []row{p.slowWatchers(), p.manyKeys(), p.listing(), p.listingRandom()})
+	return slices.Concat(p.putting(), p.getting(), []row{
+		p.slowWatchers(), p.manyKeys(), p.listing("cache-list", "List 1,000,000 keys"),
+		p.listing("cache-shuffled", "List 1,000,000 keys written in random order", "-random"),
+	})
 }
 
 func (p planner) putting() []row {
@@ -81,10 +84,7 @@ func (p planner) getting() []row {
 	redis := func(id, how string, l systems.Load) cell {
 		return p.peer(id, "Redis"+how, "redis", "always", "", l)
 	}
-	getMany := func(t string) cell {
-		job := p.Driver("-measure", "getmany", "-n", fmt.Sprint(one.Keys), "-duration", p.duration, "-transport", t)
-		return rate("margay-"+t+"-many", "Margay, "+strings.ToUpper(t)+", GetMany", job, "")
-	}
+	getMany := variant(p.driven("-measure", "getmany", "-n", fmt.Sprint(one.Keys), "-duration", p.duration), "-many", "GetMany")
 	const id = "cache-get-64"
 	return []row{
 		named(table.Row{
@@ -103,7 +103,7 @@ func (p planner) getting() []row {
 		}, slices.Concat(p.margay(together), []cell{
 			js(together), p.peer("js-raw", "JetStream KV, raw", "nats", "default", "raw", one), etcd(together),
 			redis("redis-50", ", 50 clients, one in flight each", many), redis("redis-pipeline", ", pipelined", one),
-			redis("redis-tls", " with TLS, pipelined", withTLS(one)), getMany("quic"), getMany("tls"),
+			redis("redis-tls", " with TLS, pipelined", withTLS(one)), getMany[0], getMany[1],
 			p.peer("rueidis-tls", "Redis with TLS, through rueidis", "redis", "always", "rueidis", withTLS(gets(64, 1))),
 		})...),
 		few(named(
@@ -128,10 +128,7 @@ func (p planner) slowWatchers() row {
 	p.warmup = fallBehind
 	cells := p.margay(l)
 	l.Watchers, l.Connections = 500, 10
-	for _, c := range p.margay(l) {
-		c.ID, c.System = c.ID+slow, c.System+", 500 slow watchers"
-		cells = append(cells, c)
-	}
+	cells = append(cells, variant(p.margay(l), slow, "500 slow watchers")...)
 	return named(table.Row{
 		ID: id, What: "Durable put, 64 in flight, with 500 watchers on 10 connections that take 10 ms for each change",
 		Note: "The watchers have fallen behind when the count begins. They are in the process that puts, and share its cores with the server's.",
@@ -158,15 +155,9 @@ func (p planner) manyKeys() row {
 
 func (p planner) quickFlag() string { return fmt.Sprint("-quick=", p.quick) }
 
-func (p planner) listing() row {
-	return bounded("cache-list", "List 1,000,000 keys", p.Driver("-measure", "list", "-n", fmt.Sprint(p.backlog(1_000_000))),
-		bound{"list_cpu_seconds", "broker CPU", "s", 0},
-		bound{"list_cpu_ratio", "broker CPU, relative to 100,000 keys", "times", 12})
-}
-
-func (p planner) listingRandom() row {
-	job := p.Driver("-measure", "list", "-random", "-n", fmt.Sprint(p.backlog(1_000_000)))
-	return bounded("cache-shuffled", "List 1,000,000 keys written in random order", job,
+func (p planner) listing(id, what string, flags ...string) row {
+	args := slices.Concat([]string{"-measure", "list"}, flags, []string{"-n", fmt.Sprint(p.backlog(1_000_000))})
+	return bounded(id, what, p.Driver(args...),
 		bound{"list_cpu_seconds", "broker CPU", "s", 0},
 		bound{"list_cpu_ratio", "broker CPU, relative to 100,000 keys", "times", 12})
 }
@@ -272,11 +263,7 @@ func (p planner) manyWatchers() []row {
 	const twice, id = 2, "watch-5000"
 	few, l := watchLoad("key", 500, 64), watchLoad("key", 5000, 64)
 	l.Connections = 50
-	cells := p.margay(l)
-	for _, c := range p.margay(few) {
-		c.ID, c.System = c.ID+"-500", c.System+", 500 watchers on 10 connections"
-		cells = append(cells, c)
-	}
+	cells := append(p.margay(l), variant(p.margay(few), "-500", "500 watchers on 10 connections")...)
 	cells = append(cells, p.etcdWatch("etcd", "etcd watch", l))
 	n := "5000"
 	if p.quick {

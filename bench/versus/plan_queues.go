@@ -122,10 +122,7 @@ func (p planner) inOrder() row {
 	}
 	cells := p.margay(l)
 	l.Ordered = true
-	for _, c := range p.margay(l) {
-		c.ID, c.System = c.ID+ordered, c.System+", key order"
-		cells = append(cells, c)
-	}
+	cells = append(cells, variant(p.margay(l), ordered, "key order")...)
 	return named(table.Row{
 		ID: id, What: "Consume a backlog, 128 B of 100,000 keys, 200 consumers on 10 connections, 50 in flight each",
 		Note: "With key order, a message waits until the ack of its key's previous message is flushed. Keys are drawn at random.",
@@ -144,13 +141,10 @@ func (p planner) handling() row {
 		Note: "From before the push until the handler has the message. The next push follows when the settlement is confirmed. The baseline is " +
 			"a durable publish, and a 256 B round trip over the bare transport.",
 	}
-	var cells []cell
-	for _, of := range []struct{ id, what, workload string }{{"", "push to handler", "handle"}, {"-publish", "publish", "pub"}} {
-		for _, c := range p.margay(systems.Load{Workload: of.workload, Clients: 1, InFlight: 1, Size: 128}) {
-			c.ID, c.System = c.ID+of.id, c.System+", "+of.what
-			cells = append(cells, c)
-		}
+	one := func(workload string) []cell {
+		return p.margay(systems.Load{Workload: workload, Clients: 1, InFlight: 1, Size: 128})
 	}
+	cells := append(variant(one("handle"), "", "push to handler"), variant(one("pub"), "-publish", "publish")...)
 	for _, t := range []string{mq, mt} {
 		kind, _ := strings.CutPrefix(t, "margay-")
 		ping := t + "-ping"

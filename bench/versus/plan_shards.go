@@ -46,12 +46,7 @@ func (p planner) shardedJetStream(id string, l systems.Load) cell {
 // onOneShard returns Margay's cells for the load on a single shard.
 func (p planner) onOneShard(l systems.Load) []cell {
 	l.Shards = 1
-	cells := p.margayCluster(l)
-	for i := range cells {
-		cells[i].ID += oneShard
-		cells[i].System += ", one shard"
-	}
-	return cells
+	return variant(p.margayCluster(l), oneShard, "one shard")
 }
 
 // bothTransports claims a ratio to another system. Only the default transport decides the row.
