@@ -195,14 +195,21 @@ func (c *Cluster) Converge(ctx context.Context, log control.LogDocument) error {
 	})
 }
 
+// Content is what all copies of a batch have in common. Each copy stamps its own flushed length, so
+// that field and its checksum are left out.
+type Content struct {
+	generation, offset uint64
+	appended           int64
+	produced           [sha256.Size]byte
+}
+
+// ContentOf returns a batch's content, which stays valid after the batch.
+func ContentOf(b batch.Batch) Content {
+	return Content{b.Generation(), b.BaseOffset(), b.AppendTime(), sha256.Sum256(b.Produced())}
+}
+
 func (c *Cluster) compareCopies(log control.LogDocument, s control.ShardDocument) error {
-	// Each replica stamps its own flushed length, so that field and its checksum are left out.
-	type content struct {
-		generation, offset uint64
-		appended           int64
-		produced           [sha256.Size]byte
-	}
-	seen := map[uint64]content{}
+	seen := map[uint64]Content{}
 	var ends []uint64
 	for _, broker := range s.Replicas {
 		if slices.Contains(s.Lost, broker) {
@@ -210,7 +217,7 @@ func (c *Cluster) compareCopies(log control.LogDocument, s control.ShardDocument
 		}
 		var end uint64
 		err := c.ReadCopy(broker, log, s.Shard, func(b batch.Batch) error {
-			have := content{b.Generation(), b.BaseOffset(), b.AppendTime(), sha256.Sum256(b.Produced())}
+			have := ContentOf(b)
 			if other, ok := seen[b.Sequence()]; ok && other != have {
 				return fmt.Errorf("batch %d of shard %d differs on %s", b.Sequence(), s.Shard, broker)
 			}

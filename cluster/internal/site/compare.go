@@ -4,7 +4,6 @@ package site
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,17 +16,6 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
-
-// content is a batch without the flushed length, which each copy stamps by itself.
-type content struct {
-	generation, offset uint64
-	appended           int64
-	produced           [sha256.Size]byte
-}
-
-func contentOf(b batch.Batch) content {
-	return content{b.Generation(), b.BaseOffset(), b.AppendTime(), sha256.Sum256(b.Produced())}
-}
 
 // CompareFiles checks that each shard of a log in a promoted directory is a prefix of its leader's, as far
 // as that still has the batches, and ends where the report says. After a planned switch, it must have every
@@ -69,7 +57,7 @@ func (r *Report) compareShard(dir string, original func(func(batch.Batch) error)
 	}
 	var want shardEnd
 	err = original(func(b batch.Batch) error {
-		if c, ok := copied[b.Sequence()]; ok && c != contentOf(b) {
+		if c, ok := copied[b.Sequence()]; ok && c != local.ContentOf(b) {
 			return fmt.Errorf("batch %d differs from the primary's", b.Sequence())
 		}
 		want = shardEnd{b.Sequence() + 1, b.NextOffset()}
@@ -87,11 +75,11 @@ func (r *Report) compareShard(dir string, original func(func(batch.Batch) error)
 }
 
 // readCopied returns a shard's batches by sequence, without those that the promotion has appended.
-func readCopied(dir string) (copied map[uint64]content, end shardEnd, _ error) {
+func readCopied(dir string) (copied map[uint64]local.Content, end shardEnd, _ error) {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, end, nil
 	}
-	copied = map[uint64]content{}
+	copied = map[uint64]local.Content{}
 	promoted := false
 	report, err := inspect.Read(vfs.OS(), dir, inspect.Options{Visit: func(_ string, _ int64, b batch.Batch) error {
 		entries, err := b.Entries()
@@ -100,7 +88,7 @@ func readCopied(dir string) (copied map[uint64]content, end shardEnd, _ error) {
 			promoted = promoted || opening.Leader == "promotion"
 		}
 		if !promoted {
-			copied[b.Sequence()] = contentOf(b)
+			copied[b.Sequence()] = local.ContentOf(b)
 			end = shardEnd{b.Sequence() + 1, b.NextOffset()}
 		}
 		return err
