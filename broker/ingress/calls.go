@@ -49,14 +49,10 @@ func (l *lane) callSettings(f *wire.Call) (*group.CallSettings, error) {
 }
 
 // awaitCall asks a shard for a call's outcome. The lane's [outcomeFeed] sends the response.
-func (l *lane) awaitCall(ctx context.Context, h wire.Header, body []byte) error {
-	var f wire.AwaitCall
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
-	x := &awaited{corr: h.Corr, event: shard.AwaitCall{Offset: f.Offset, Generation: f.Generation, Wait: f.Wait}}
-	if err := l.mayAwait(&f, x); err != nil {
-		return l.lane.Write(l.frameError(h.Corr, err)) // thousands may be refused at once, so it must block
+func (l *lane) awaitCall(ctx context.Context, corr uint64, f *wire.AwaitCall) error {
+	x := &awaited{corr: corr, event: shard.AwaitCall{Offset: f.Offset, Generation: f.Generation, Wait: f.Wait}}
+	if err := l.mayAwait(f, x); err != nil {
+		return l.lane.Write(l.frameError(corr, err)) // thousands may be refused at once, so it must block
 	}
 	if l.outcomes == nil {
 		feed := &outcomeFeed{lane: l, wake: make(chan struct{}, 1)}
@@ -68,7 +64,7 @@ func (l *lane) awaitCall(ctx context.Context, h wire.Header, body []byte) error 
 		l.conn.awaited.Add(-1)
 		// Without DetailLimit, so that clients keep retrying.
 		refused := code.New(code.TooMany, "the connection has reached its limit of %d awaited calls", maxAwaited).Retry(time.Second)
-		return l.lane.Write(l.frameError(h.Corr, refused))
+		return l.lane.Write(l.frameError(corr, refused))
 	}
 	if refused := x.shard.Post(&x.event, x); refused != nil {
 		x.Answered(shard.Answer{Err: refused})

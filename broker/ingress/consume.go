@@ -24,23 +24,19 @@ type consuming struct {
 }
 
 // consume dedicates the lane to a consumer. After a refusal the lane remains usable.
-func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
-	var f wire.Consume
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) consume(ctx context.Context, corr uint64, f *wire.Consume) error {
 	patterns := l.consumeLimits(l.conn.claims.Load(), f.Log)
-	parts, err := l.consumed(&f, patterns)
+	parts, err := l.consumed(f, patterns)
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	ctx, release, refused := l.conn.subscription(ctx, l.lane, func(c *token.Claims) error { return l.mayConsumeKeys(c, f.Log, patterns) })
 	if refused != nil {
-		return l.lane.Send(l.frameError(h.Corr, refused))
+		return l.lane.Send(l.frameError(corr, refused))
 	}
 	unmark := l.conn.markConsumer(l.lane)
 	features := l.conn.agreed()
-	q, ok, err := queue.Open(ctx, l.lane, &f, parts, queue.Config{
+	q, ok, err := queue.Open(ctx, l.lane, f, parts, queue.Config{
 		Resolve: func(n uint32) (queue.Shard, *code.Error) {
 			s, refused := l.led(l.conn.srv.cfg.Table.Load(), f.Log, n)
 			if refused != nil {
@@ -63,14 +59,14 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 	if err != nil {
 		unmark()
 		release()
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	uncount := l.conn.srv.metrics.consumes(q)
 	for _, p := range parts {
 		l.readFrom(p.Shard.(*host.Shard)) // consumed returns no other type
 	}
 	x := &consuming{l, q}
-	if err := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok)); err != nil {
+	if err := l.lane.Write(wire.AppendFrame(nil, corr, ok)); err != nil {
 		q.Leave() // the consumer has received nothing
 		l.conn.cancelSubscription(l.lane, nil)
 	}
@@ -81,7 +77,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		defer uncount()
 		defer l.stopReading()
 		if end := q.Serve(ctx); end != nil {
-			x.sendEnd(h.Corr, f.Log, end)
+			x.sendEnd(corr, f.Log, end)
 		}
 	}
 	return nil

@@ -46,18 +46,14 @@ func (l *lane) copyFrom(f *wire.CopyFrom) (wire.Frame, error) {
 }
 
 // copyRound serves a CopyRound. The lane's later requests wait for it.
-func (l *lane) copyRound(ctx context.Context, h wire.Header, body []byte) error {
-	var f wire.CopyRound
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) copyRound(ctx context.Context, corr uint64, f *wire.CopyRound) error {
 	feed, err := l.copyFeed()
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	var buf []byte
-	return feed.Round(&f, l.conn.srv.copySources, func(e *wire.CopyEvent) error {
-		buf = wire.AppendFrame(buf, h.Corr, e)
+	return feed.Round(f, l.conn.srv.copySources, func(e *wire.CopyEvent) error {
+		buf = wire.AppendFrame(buf, corr, e)
 		if len(buf) < feedWrite && e.Kind != wire.FeedRoundEnd {
 			return nil
 		}

@@ -122,23 +122,19 @@ func (l *lane) cursorList(ctx context.Context, f *wire.CursorList) (wire.Frame, 
 
 // cursorDelete deletes a cursor from the requested shards and responds after the commit. It reports
 // NotFound only if none had the cursor.
-func (l *lane) cursorDelete(h wire.Header, body []byte) error {
-	var f wire.CursorDelete
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) cursorDelete(_ context.Context, corr uint64, f *wire.CursorDelete) error {
 	rl, err := l.mayUseCursors(f.Log)
 	if err == nil && !mayDeleteCursor(l.conn.claims.Load(), rl.Name, f.Name) {
 		err = code.New(code.PermissionDenied, "deleting a cursor needs the grant manage, unless it is named like the caller's key")
 	}
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	shards, err := l.cursorShards(rl, f.HasShard, f.Shard)
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
-	d := &deletion{lane: l, corr: h.Corr, of: f, finish: l.recordCursorDelete(&f), left: len(shards)}
+	d := &deletion{lane: l, corr: corr, of: *f, finish: l.recordCursorDelete(f), left: len(shards)}
 	for _, s := range shards {
 		to := host.Func(func(a shard.Answer) { d.shardDone(a.Err, a.Ack.Duplicate) })
 		if refused := s.Post(&shard.DeleteCursor{Name: f.Name, Request: f.ID, To: to}, to); refused != nil {

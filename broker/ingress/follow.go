@@ -50,11 +50,7 @@ type routeFeed struct {
 }
 
 // follow adds a log to the lane's route feed, or removes it.
-func (l *lane) follow(ctx context.Context, h wire.Header, body []byte) error {
-	var f wire.Follow
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) follow(ctx context.Context, corr uint64, f *wire.Follow) error {
 	if l.routes == nil {
 		r := &routeFeed{lane: l, due: make(chan struct{}, 1), logs: map[batch.LogID]*wire.Routes{}}
 		r.start = func() { l.conn.lanes.Go(func() { r.run(ctx) }) }
@@ -62,8 +58,8 @@ func (l *lane) follow(ctx context.Context, h wire.Header, body []byte) error {
 		l.conn.srv.followers.join(r)
 		r.wake()
 	}
-	if err := l.routes.apply(&f); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+	if err := l.routes.apply(f); err != nil {
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	return nil
 }

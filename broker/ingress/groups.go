@@ -40,46 +40,42 @@ func (l *lane) mayGroup(id batch.LogID, n uint32) (*host.Shard, error) {
 }
 
 // groupCommand passes a command to its shard. Any log reads that it needs run on another goroutine.
-func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) error {
-	var f wire.GroupCommand
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) groupCommand(ctx context.Context, corr uint64, f *wire.GroupCommand) error {
 	s, patterns, err := l.mayGroupOfKeys(f.Log, f.Shard)
 	if err == nil && patterns != nil && f.Op != wire.GroupCreate {
 		err = code.New(code.PermissionDenied, "the token grants only keys that match %q, so it can create and consume a group, but not change one", patterns)
 	}
 	if err == nil {
-		err = checkCommand(&f)
+		err = checkCommand(f)
 	}
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	mustExist := patterns != nil && !l.ownsGroupName(f.Group)
 	needsKeys := f.Op == wire.GroupCancel && s.View().Routing // if the view is stale, the shard asks for a retry
 	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule && !needsKeys && !mustExist {
-		l.command(h.Corr, s, &f, l.commandOf(&f, patterns))
+		l.command(corr, s, f, l.commandOf(f, patterns))
 		return nil
 	}
-	return l.async(h.Corr, func() {
+	return l.async(corr, func() {
 		if mustExist {
-			if err := l.requireExistingGroup(ctx, &f, patterns); err != nil {
-				l.sendError(h.Corr, code.From(err))
+			if err := l.requireExistingGroup(ctx, f, patterns); err != nil {
+				l.sendError(corr, code.From(err))
 				return
 			}
 		}
 		x, err := withReadPermit(ctx, l, func() (*shard.GroupCommand, error) {
-			x := l.commandOf(&f, patterns)
-			return x, l.readFor(ctx, s, &f, x)
+			x := l.commandOf(f, patterns)
+			return x, l.readFor(ctx, s, f, x)
 		})
 		if ctx.Err() != nil {
 			return
 		}
 		if err = checkRead(s, err); err != nil {
-			l.sendError(h.Corr, code.From(err))
+			l.sendError(corr, code.From(err))
 			return
 		}
-		l.command(h.Corr, s, &f, x)
+		l.command(corr, s, f, x)
 	})
 }
 
@@ -205,16 +201,12 @@ func (l *lane) command(corr uint64, s *host.Shard, f *wire.GroupCommand, x *shar
 }
 
 // groupQuery reports the state of groups. It runs asynchronously because it may scan the backlog.
-func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error {
-	f := &wire.GroupQuery{}
-	if err := wire.ParseFrame(h, f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) groupQuery(ctx context.Context, corr uint64, f *wire.GroupQuery) error {
 	s, patterns, err := l.mayGroupOfKeys(f.Log, f.Shard)
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
-	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) {
+	return l.asyncRead(ctx, corr, s, func() (wire.Frame, error) {
 		out, err := queue.PermittedInfos(ctx, s, f, patterns)
 		if err == nil && f.CountBelow != 0 && patterns == nil {
 			out.Counted = true
@@ -228,28 +220,24 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 }
 
 // browse returns messages. It runs asynchronously because it may need many disk reads.
-func (l *lane) browse(ctx context.Context, h wire.Header, body []byte) error {
-	f := &wire.Browse{}
-	if err := wire.ParseFrame(h, f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) browse(ctx context.Context, corr uint64, f *wire.Browse) error {
 	if err := f.Filter.Validate(); err != nil && f.Filter.Kind != wire.FilterAll {
-		return l.lane.Send(l.frameError(h.Corr, code.New(code.BadRequest, "%w", err)))
+		return l.lane.Send(l.frameError(corr, code.New(code.BadRequest, "%w", err)))
 	}
 	if err := l.mayConsume(l.conn.claims.Load(), f.Log); err != nil { // the manage grant does not allow reading
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	s, refused := l.led(l.conn.srv.cfg.Table.Load(), f.Log, f.Shard)
 	if refused != nil {
-		return l.lane.Send(l.frameError(h.Corr, refused))
+		return l.lane.Send(l.frameError(corr, refused))
 	}
 	if f.Filter.Kind == wire.FilterExact { // clients send this to the key's home only
 		if err := l.requireHome(ctx, s, noFinds); err != nil {
-			return l.lane.Send(l.frameError(h.Corr, err))
+			return l.lane.Send(l.frameError(corr, err))
 		}
 	}
 	offset, isLookup := f.Lookup() // first, because a quota can lower a listing's limit to that of a lookup
-	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) {
+	return l.asyncRead(ctx, corr, s, func() (wire.Frame, error) {
 		f.Limit = l.pageLimit(s, f.Limit)
 		return framed(metered(l, s, func() (*wire.Browsed, error) {
 			page, err := queue.Browse(ctx, s, f)

@@ -181,27 +181,27 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 	case wire.TypeCursorList:
 		return replyAsync(l, h, body, &wire.CursorList{}, func(f *wire.CursorList) (wire.Frame, error) { return l.cursorList(ctx, f) })
 	case wire.TypeCursorDelete:
-		return l.cursorDelete(h, body)
+		return handle(ctx, l, h, body, &wire.CursorDelete{}, l.cursorDelete)
 	case wire.TypeSetLast:
-		return l.setLast(h, body)
+		return handle(ctx, l, h, body, &wire.SetLast{}, l.setLast)
 	case wire.TypeClearLast:
-		return l.clearLast(h, body)
+		return handle(ctx, l, h, body, &wire.ClearLast{}, l.clearLast)
 	case wire.TypeFollow:
-		return l.follow(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.Follow{}, l.follow)
 	case wire.TypeReadCopy:
 		return l.readCopy(ctx, h, body)
 	case wire.TypeCopyFrom:
 		return reply(l, h, body, &wire.CopyFrom{}, l.copyFrom)
 	case wire.TypeCopyRound:
-		return l.copyRound(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.CopyRound{}, l.copyRound)
 	case wire.TypeConnectionList:
 		return replyAsync(l, h, body, &wire.ConnectionList{}, l.listConnections)
 	case wire.TypeConnectionClose:
 		return reply(l, h, body, &wire.ConnectionClose{}, l.closeConnection)
 	case wire.TypeList:
-		return l.list(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.List{}, l.list)
 	case wire.TypeCount:
-		return l.count(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.Count{}, l.count)
 	case wire.TypeScatter:
 		return replyAsync(l, h, body, &wire.Scatter{}, func(f *wire.Scatter) (wire.Frame, error) { return l.scatter(ctx, f) })
 	case wire.TypeSurvey:
@@ -213,25 +213,25 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 	case wire.TypeListenerCall:
 		return replyAsync(l, h, body, &wire.ListenerCall{}, func(f *wire.ListenerCall) (wire.Frame, error) { return l.listenerCall(ctx, f) })
 	case wire.TypeGetNewest:
-		return l.getNewest(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.GetNewest{}, l.getNewest)
 	case wire.TypeListNewest:
-		return l.listNewest(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.ListNewest{}, l.listNewest)
 	case wire.TypeWatch:
-		return l.watchLane(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.Watch{}, l.watchLane)
 	case wire.TypeConsume:
-		return l.consume(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.Consume{}, l.consume)
 	case wire.TypeGroupCommand:
-		return l.groupCommand(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.GroupCommand{}, l.groupCommand)
 	case wire.TypeGroupQuery:
-		return l.groupQuery(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.GroupQuery{}, l.groupQuery)
 	case wire.TypeBrowse:
-		return l.browse(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.Browse{}, l.browse)
 	case wire.TypeAwaitCall:
-		return l.awaitCall(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.AwaitCall{}, l.awaitCall)
 	case wire.TypeResponseLimit:
-		return l.setResponseLimit(h, body)
+		return handle(ctx, l, h, body, &wire.ResponseLimit{}, l.setResponseLimit)
 	default:
-		return l.subscribe(ctx, h, body)
+		return handle(ctx, l, h, body, &wire.Subscribe{}, l.subscribe)
 	}
 }
 
@@ -269,6 +269,14 @@ func (l *lane) skip(h wire.Header, err error) error {
 		return e
 	}
 	return l.lane.Send(l.frameError(h.Corr, err))
+}
+
+// handle parses a request into f, and calls serve, which sends any response itself.
+func handle[F wire.Frame](ctx context.Context, l *lane, h wire.Header, body []byte, f F, serve func(context.Context, uint64, F) error) error {
+	if err := wire.ParseFrame(h, f, body); err != nil {
+		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
+	}
+	return serve(ctx, h.Corr, f)
 }
 
 // reply parses a request, calls respond, and sends the response or the error.

@@ -12,40 +12,34 @@ import (
 )
 
 // getNewest serves a GetNewest, with the grants and quotas of a Get.
-func (l *lane) getNewest(ctx context.Context, h wire.Header, body []byte) error {
-	f := &wire.Get{}
-	if err := wire.ParseFrame(h, (*wire.GetNewest)(f), body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) getNewest(ctx context.Context, corr uint64, request *wire.GetNewest) error {
+	f := (*wire.Get)(request)
 	s, err := l.mayGet(f)
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	read := func() (*wire.Newest, error) { return cache.GetNewest(ctx, s, f) }
-	return l.async(h.Corr, func() {
+	return l.async(corr, func() {
 		if !cache.Reached(s, f.AtLeast) {
 			if err := cache.Await(ctx, s, f); err != nil {
-				l.sendError(h.Corr, code.From(err))
+				l.sendError(corr, code.From(err))
 				return
 			}
 		}
-		l.sendNewest(ctx, h.Corr, s, readGet, read)
+		l.sendNewest(ctx, corr, s, readGet, read)
 	})
 }
 
 // listNewest serves a ListNewest, with the grants and quotas of a List.
-func (l *lane) listNewest(ctx context.Context, h wire.Header, body []byte) error {
-	f := &wire.List{}
-	if err := wire.ParseFrame(h, (*wire.ListNewest)(f), body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) listNewest(ctx context.Context, corr uint64, request *wire.ListNewest) error {
+	f := (*wire.List)(request)
 	s, err := l.mayRead(f.Log, f.Shard, f.Filter)
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	f.Limit = l.pageLimit(s, f.Limit)
 	read := func() (*wire.Newest, error) { return cache.ListNewest(ctx, s, f) }
-	return l.async(h.Corr, func() { l.sendNewest(ctx, h.Corr, s, readList, read) })
+	return l.async(corr, func() { l.sendNewest(ctx, corr, s, readList, read) })
 }
 
 func (l *lane) sendNewest(ctx context.Context, corr uint64, s *host.Shard, kind int, read func() (*wire.Newest, error)) {

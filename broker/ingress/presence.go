@@ -3,6 +3,7 @@
 package ingress
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -27,27 +28,23 @@ type lastKey struct {
 }
 
 // setLast registers a last will, which is published if the connection ends without a clean close.
-func (l *lane) setLast(h wire.Header, body []byte) error {
-	var f wire.SetLast
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
-	s, err := l.mayLast(&f)
+func (l *lane) setLast(_ context.Context, corr uint64, f *wire.SetLast) error {
+	s, err := l.mayLast(f)
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	key := lastKey{s.Ref, f.ID}
 	fresh := l.conn.claim(key)
 	to := host.Func(func(a shard.Answer) {
 		if a.Err == nil {
-			l.send(h.Corr, &wire.Done{})
+			l.send(corr, &wire.Done{})
 			return
 		}
 		// An earlier registration may still be stored. If so, this connection's end must publish it.
 		if fresh {
 			l.conn.unclaim(key)
 		}
-		l.sendError(h.Corr, a.Err)
+		l.sendError(corr, a.Err)
 	})
 	ev := &shard.SetLast{ID: f.ID, Grace: time.Duration(f.GraceMs) * time.Millisecond, Batch: f.Batch, To: to}
 	// The will is charged now, since it cannot be refused later. A short delay remains as debt.
@@ -87,26 +84,22 @@ func (l *lane) mayLast(f *wire.SetLast) (*host.Shard, error) {
 }
 
 // clearLast cancels a last will.
-func (l *lane) clearLast(h wire.Header, body []byte) error {
-	var f wire.ClearLast
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) clearLast(_ context.Context, corr uint64, f *wire.ClearLast) error {
 	m := l.conn.srv.cfg.Table.Load()
 	if err := l.mayPublish(m, f.Log); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	s, refused := l.led(m, f.Log, f.Shard)
 	if refused != nil {
-		return l.lane.Send(l.frameError(h.Corr, refused))
+		return l.lane.Send(l.frameError(corr, refused))
 	}
 	to := host.Func(func(a shard.Answer) {
 		if a.Err != nil {
-			l.sendError(h.Corr, a.Err)
+			l.sendError(corr, a.Err)
 			return
 		}
 		l.conn.unclaim(lastKey{s.Ref, f.ID})
-		l.send(h.Corr, &wire.Done{})
+		l.send(corr, &wire.Done{})
 	})
 	if refused := s.Post(&shard.ClearLast{ID: f.ID, To: to}, to); refused != nil {
 		to(shard.Answer{Err: refused})

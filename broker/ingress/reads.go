@@ -147,19 +147,15 @@ func (l *lane) respond(corr uint64, f wire.Frame) error {
 }
 
 // list serves a List asynchronously, because it may need thousands of disk reads.
-func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
-	f := &wire.List{}
-	if err := wire.ParseFrame(h, f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) list(ctx context.Context, corr uint64, f *wire.List) error {
 	s, err := l.mayRead(f.Log, f.Shard, f.Filter)
 	if err == nil {
 		err = l.requireHome(ctx, s, noHomeReads)
 	}
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
-	return l.async(h.Corr, func() {
+	return l.async(corr, func() {
 		if !l.acquireReadPermit(ctx) {
 			return
 		}
@@ -169,39 +165,35 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 		defer pagers.Put(pager)
 		response, err := metered(l, s, func() (*wire.Listed, error) { return l.conn.srv.readAhead.List(ctx, pager, s, f) })
 		if err = checkRead(s, err); err != nil {
-			l.sendError(h.Corr, code.From(err))
+			l.sendError(corr, code.From(err))
 			return
 		}
 		l.conn.srv.metrics.countRead(readList, len(response.Entries))
-		_ = l.respond(h.Corr, response) // fails only if the lane is broken
+		_ = l.respond(corr, response) // fails only if the lane is broken
 	})
 }
 
 // count serves a Count asynchronously, because it may scan millions of keys.
-func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
-	f := &wire.Count{}
-	if err := wire.ParseFrame(h, f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) count(ctx context.Context, corr uint64, f *wire.Count) error {
 	s, err := l.mayRead(f.Log, f.Shard, f.Filter)
 	if err == nil {
 		err = l.requireHome(ctx, s, noHomeReads)
 	}
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
-	return l.async(h.Corr, func() {
+	return l.async(corr, func() {
 		if !l.acquireReadPermit(ctx) {
 			return
 		}
 		defer l.releaseReadPermit()
 		response, err := metered(l, s, func() (*wire.Counted, error) { return cache.Count(ctx, s, f) })
 		if err = checkRead(s, err); err != nil {
-			l.sendError(h.Corr, code.From(err))
+			l.sendError(corr, code.From(err))
 			return
 		}
 		l.conn.srv.metrics.countRead(readCount, 0)
-		_ = l.respond(h.Corr, response)
+		_ = l.respond(corr, response)
 	})
 }
 

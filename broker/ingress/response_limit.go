@@ -3,6 +3,7 @@
 package ingress
 
 import (
+	"context"
 	"time"
 
 	"margay.dev/wire"
@@ -17,11 +18,7 @@ const repeatWithin = 10 * time.Second
 var errOversized = code.New(code.TooLarge, "the response exceeds the lane's limit")
 
 // setResponseLimit serves a ResponseLimit.
-func (l *lane) setResponseLimit(h wire.Header, body []byte) error {
-	f := &wire.ResponseLimit{}
-	if err := wire.ParseFrame(h, f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) setResponseLimit(_ context.Context, corr uint64, f *wire.ResponseLimit) error {
 	if f.Bytes == 0 {
 		f = nil
 	}

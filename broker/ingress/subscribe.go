@@ -15,31 +15,27 @@ import (
 )
 
 // subscribe dedicates the lane to one subscription.
-func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error {
-	var f wire.Subscribe
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) subscribe(ctx context.Context, corr uint64, f *wire.Subscribe) error {
 	table := l.conn.srv.cfg.Table
-	parts, err := l.parts(table.Load(), &f)
+	parts, err := l.parts(table.Load(), f)
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	// The check must not keep a routing map, which would keep the shards of logs that are deleted later.
-	ctx, release, refused := l.conn.subscription(ctx, l.lane, func(c *token.Claims) error { return l.maySubscribe(table.Load(), &f, c) })
+	ctx, release, refused := l.conn.subscription(ctx, l.lane, func(c *token.Claims) error { return l.maySubscribe(table.Load(), f, c) })
 	if refused != nil {
-		return l.lane.Send(l.frameError(h.Corr, refused))
+		return l.lane.Send(l.frameError(corr, refused))
 	}
-	sub, ok, err := stream.Open(ctx, l.lane, &f, parts, l.conn.srv.cfg.Wall(), l.durable())
+	sub, ok, err := stream.Open(ctx, l.lane, f, parts, l.conn.srv.cfg.Wall(), l.durable())
 	if err != nil {
 		release()
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	for _, p := range parts {
 		l.readFrom(p.Shard)
 	}
 	l.configure(sub, f.Log)
-	opened := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok))
+	opened := l.lane.Write(wire.AppendFrame(nil, corr, ok))
 	l.dedicated = func() {
 		defer release()
 		defer sub.Close()
@@ -51,7 +47,7 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 		l.conn.lanes.Go(func() { l.watch(ctx, sub) })
 		defer l.conn.srv.metrics.watch(sub)()
 		if end := sub.Serve(ctx); end != nil {
-			l.endSubscription(ctx, h.Corr, &f, sub, end)
+			l.endSubscription(ctx, corr, f, sub, end)
 		}
 	}
 	return nil

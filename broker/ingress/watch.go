@@ -29,19 +29,15 @@ type watching struct {
 }
 
 // watchLane dedicates the lane to watches. After a refusal the lane remains usable.
-func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error {
-	var f wire.Watch
-	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
-	}
+func (l *lane) watchLane(ctx context.Context, corr uint64, f *wire.Watch) error {
 	x := &watching{lane: l, log: f.Log, scatter: map[uint32]func() bool{}}
-	claims, err := x.may(ctx, &f)
+	claims, err := x.may(ctx, f)
 	if err != nil {
-		return l.lane.Send(l.frameError(h.Corr, err))
+		return l.lane.Send(l.frameError(corr, err))
 	}
 	ctx, release, refused := l.conn.subscription(ctx, l.lane, x.regrant)
 	if refused != nil {
-		return l.lane.Send(l.frameError(h.Corr, refused))
+		return l.lane.Send(l.frameError(corr, refused))
 	}
 	ignoreGrowth := l.endWatchesIfGrown(f.Log)
 	w := cache.NewWatcher(ctx, l.lane, cache.Config{
@@ -63,7 +59,7 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 	x.w.Store(w)
 	l.conn.lanes.Go(func() {
 		defer l.conn.cancelSubscription(l.lane, nil)
-		if x.add(h.Corr, &f, claims) == nil {
+		if x.add(corr, f, claims) == nil {
 			x.read(ctx)
 		}
 	})
