@@ -100,9 +100,8 @@ func (c *catalog) merge(change *brokerapi.Change) {
 
 // catalogFeed reads the catalog's changes from the control plane.
 type catalogFeed struct {
-	plane     ControlPlane
-	snapshots bool // each change must hold the whole catalog
-	log       *slog.Logger
+	plane ControlPlane
+	log   *slog.Logger
 }
 
 // follow reads the feed until ctx ends. While the feed fails, the last state applies.
@@ -135,7 +134,7 @@ func (f catalogFeed) follow(ctx context.Context, to chan<- *brokerapi.Change) er
 }
 
 func (f catalogFeed) next(ctx context.Context, after uint64) (brokerapi.Change, error) {
-	if feed, ok := f.plane.(ChangeFeed); ok && !f.snapshots {
+	if feed, ok := f.plane.(ChangeFeed); ok {
 		return feed.Changes(ctx, after)
 	}
 	s, err := f.plane.Watch(ctx, after)

@@ -61,7 +61,7 @@ type ControlPlane interface {
 }
 
 // ChangeFeed is a [ControlPlane] that reports changes incrementally. If the control plane implements
-// it, the host calls Changes instead of Watch, unless [Config.OnSnapshot] is set.
+// it, the host calls Changes instead of Watch.
 type ChangeFeed interface {
 	// Changes waits until the catalog differs from version after and returns the difference. If
 	// after is zero or unknown to the feed, the result is the whole catalog.
@@ -102,9 +102,7 @@ type Config struct {
 	// WatchReplay is for a simulation. It is called before a new leader replays its log. Its result is called
 	// after a replay that has succeeded, with the log, the core, and an empty core that has the same settings.
 	WatchReplay func(Ref, *control.Log) func(log storage.Log, replayed, empty *shard.Core)
-	// OnSnapshot is called with each version of the catalog that the host receives.
-	OnSnapshot func(brokerapi.Snapshot)
-	// OnChange is like OnSnapshot, but lets the host use a [ChangeFeed].
+	// OnChange is called with each version of the catalog that the host receives.
 	OnChange func(*brokerapi.Change)
 	OnReady  func() // called once the shards with one copy have finished opening
 	// Steady is the clock on which the broker's time runs, so that a step of Wall expires nothing.
@@ -189,7 +187,7 @@ func (h *Host) Run(ctx context.Context) error {
 	defer h.replicas.Close() // before that: a cycle's flush may start a worker
 	changes := make(chan *brokerapi.Change)
 	g, gctx := errgroup.WithContext(ctx)
-	feed := catalogFeed{plane: h.cfg.ControlPlane, snapshots: h.cfg.OnSnapshot != nil, log: h.log}
+	feed := catalogFeed{plane: h.cfg.ControlPlane, log: h.log}
 	g.Go(func() error { return feed.follow(gctx, changes) })
 	g.Go(func() error {
 		h.History().Run(gctx)

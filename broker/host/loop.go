@@ -27,9 +27,6 @@ func (h *Host) next(ctx context.Context, changes <-chan *brokerapi.Change) error
 	case <-ctx.Done():
 		return ctx.Err()
 	case change := <-changes:
-		if h.cfg.OnSnapshot != nil {
-			h.cfg.OnSnapshot(change.Snapshot)
-		}
 		if h.cfg.OnChange != nil {
 			h.cfg.OnChange(change)
 		}
