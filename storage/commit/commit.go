@@ -11,13 +11,6 @@ import "margay.dev/storage"
 // Log is the part of [storage.Log] that a Committer uses.
 type Log interface {
 	Flush() (uint64, error)
-	State() storage.State
-}
-
-// Round counts the batches and records that one flush made durable.
-type Round struct {
-	Batches uint64
-	Records uint64
 }
 
 // Committer shares flush permits among logs. A flush blocks an operating system thread, and a disk
@@ -25,9 +18,6 @@ type Round struct {
 // only their goroutines. The flush then covers anything appended during the wait.
 type Committer struct {
 	permits chan struct{}
-	// Observe, if set before the first flush, is called after each successful flush, in the
-	// flushing goroutine. Its counts are exact if only one goroutine at a time flushes each log.
-	Observe func(Round)
 }
 
 // DefaultSlots suits one solid-state disk: sixteen files flushed in parallel reach about five times the rate of one.
@@ -45,22 +35,6 @@ func New(permits int) *Committer {
 // Flush flushes the log in the calling goroutine as soon as a permit is free, and returns the flushed
 // length. A log that shares a flush of its [storage.Journal] needs no permit.
 func (c *Committer) Flush(log Log) (uint64, error) {
-	if c.Observe == nil {
-		return c.flush(log)
-	}
-	before := log.State()
-	length, err := c.flush(log)
-	if err == nil {
-		after := log.State()
-		c.Observe(Round{
-			Batches: length - min(length, before.Flushed),
-			Records: after.FlushedOffset - min(after.FlushedOffset, before.FlushedOffset),
-		})
-	}
-	return length, err
-}
-
-func (c *Committer) flush(log Log) (uint64, error) {
 	alone := func() (uint64, error) {
 		c.permits <- struct{}{}
 		defer func() { <-c.permits }()

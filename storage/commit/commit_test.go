@@ -6,20 +6,16 @@ import (
 	"sync"
 	"testing"
 
-	"margay.dev/storage"
 	"margay.dev/storage/commit"
 )
 
 // slow is a log whose flushes block until released. It counts the flushes in progress.
 type slow struct {
-	mu           *sync.Mutex
-	now, most    *int
-	entered      chan<- struct{}
-	release      <-chan struct{}
-	state, after storage.State
+	mu        *sync.Mutex
+	now, most *int
+	entered   chan<- struct{}
+	release   <-chan struct{}
 }
-
-func (s *slow) State() storage.State { return s.state }
 
 func (s *slow) Flush() (uint64, error) {
 	s.mu.Lock()
@@ -31,31 +27,21 @@ func (s *slow) Flush() (uint64, error) {
 	s.mu.Lock()
 	*s.now--
 	s.mu.Unlock()
-	s.state = s.after
-	return s.state.Flushed, nil
+	return 8, nil
 }
 
-func TestFlushIsBoundedAndObserved(t *testing.T) {
+func TestFlushIsBounded(t *testing.T) {
 	const permits, logs = 3, 12
 	var (
 		mu        sync.Mutex
 		now, most int
-		rounds    []commit.Round
 		wg        sync.WaitGroup
 	)
 	entered, release := make(chan struct{}, logs), make(chan struct{})
 	c := commit.New(permits)
-	c.Observe = func(r commit.Round) {
-		mu.Lock()
-		defer mu.Unlock()
-		rounds = append(rounds, r)
-	}
 	for range logs {
 		wg.Go(func() {
-			log := &slow{
-				mu: &mu, now: &now, most: &most, entered: entered, release: release,
-				state: storage.State{Flushed: 5, FlushedOffset: 50}, after: storage.State{Flushed: 8, FlushedOffset: 90},
-			}
+			log := &slow{mu: &mu, now: &now, most: &most, entered: entered, release: release}
 			if length, err := c.Flush(log); err != nil || length != 8 {
 				t.Errorf("flushed %d, %v", length, err)
 			}
@@ -68,8 +54,5 @@ func TestFlushIsBoundedAndObserved(t *testing.T) {
 	wg.Wait()
 	if most > permits {
 		t.Errorf("%d flushes at once with %d permits", most, permits)
-	}
-	if len(rounds) != logs || rounds[0] != (commit.Round{Batches: 3, Records: 40}) {
-		t.Errorf("rounds %v", rounds)
 	}
 }
