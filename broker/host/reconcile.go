@@ -3,7 +3,6 @@
 package host
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"maps"
@@ -63,7 +62,7 @@ func (h *Host) apply(ctx context.Context) {
 		}
 	}
 	// Sorted, so that a simulation is repeatable.
-	ids := slices.SortedFunc(maps.Keys(h.catalog.dirty), func(a, b batch.LogID) int { return bytes.Compare(a[:], b[:]) })
+	ids := slices.SortedFunc(maps.Keys(h.catalog.dirty), brokerapi.CompareLogs)
 	h.catalog.dirty = map[batch.LogID]bool{}
 	var (
 		toOpen  []Ref

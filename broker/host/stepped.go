@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/replication/replicaloop"
-	"margay.dev/broker/internal/shards/shardref"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 )
@@ -101,7 +100,7 @@ func (x *Stepped) Shards() []*Shard {
 			all = append(all, s.status.Serving)
 		}
 	}
-	slices.SortFunc(all, func(a, b *Shard) int { return shardref.Compare(a.Ref, b.Ref) })
+	slices.SortFunc(all, func(a, b *Shard) int { return brokerapi.CompareShards(a.Ref, b.Ref) })
 	return all
 }
 
@@ -142,7 +141,7 @@ func (x *Stepped) Replicas() []*Replica {
 		}
 		all = append(all, x.members[s.replica])
 	}
-	slices.SortFunc(all, func(a, b *Replica) int { return shardref.Compare(a.Ref, b.Ref) })
+	slices.SortFunc(all, func(a, b *Replica) int { return brokerapi.CompareShards(a.Ref, b.Ref) })
 	return all
 }
 

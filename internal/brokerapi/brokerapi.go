@@ -176,6 +176,7 @@ type Recovery struct {
 func CompareLogs(a, b batch.LogID) int { return bytes.Compare(a[:], b[:]) }
 
 // CompareShards orders shards as in a snapshot.
+// Code that acts on a map of shards sorts it first, so that a simulation is repeatable.
 func CompareShards(a, b control.ShardRef) int {
 	return cmp.Or(CompareLogs(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
 }

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/broker/internal/shards/shardref"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -104,7 +104,7 @@ func (m *Monitor) waits() (waits []wait) {
 			waits = append(waits, longest)
 		}
 	}
-	slices.SortFunc(waits, func(a, b wait) int { return shardref.Compare(a.ref, b.ref) })
+	slices.SortFunc(waits, func(a, b wait) int { return brokerapi.CompareShards(a.ref, b.ref) })
 	return waits
 }
 

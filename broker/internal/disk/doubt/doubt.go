@@ -16,7 +16,7 @@ import (
 	"slices"
 	"sync"
 
-	"margay.dev/broker/internal/shards/shardref"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
@@ -152,7 +152,7 @@ func (s *Set) write(list []entry) error {
 		}
 		return s.fs.SyncDir(path.Dir(s.path))
 	}
-	slices.SortFunc(list, func(a, b entry) int { return shardref.Compare(a.Shard, b.Shard) })
+	slices.SortFunc(list, func(a, b entry) int { return brokerapi.CompareShards(a.Shard, b.Shard) })
 	data, err := json.Marshal(list)
 	if err != nil {
 		return err

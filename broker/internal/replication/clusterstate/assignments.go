@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"margay.dev/broker/internal/replication/peersession"
-	"margay.dev/broker/internal/shards/shardref"
 	"margay.dev/broker/replica"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
@@ -93,7 +92,7 @@ func (c *Cluster) toAnnounce() (refs []Ref) {
 			refs = append(refs, ref)
 		}
 	}
-	slices.SortFunc(refs, shardref.Compare)
+	slices.SortFunc(refs, brokerapi.CompareShards)
 	return refs
 }
 
@@ -126,7 +125,7 @@ func (c *Cluster) MergeAssignments(catalog Catalog, changed []Ref) {
 	case <-c.Woken: // this call covers whatever has woken the host
 	default:
 	}
-	changed = append(changed, slices.SortedFunc(maps.Keys(c.unmerged), shardref.Compare)...)
+	changed = append(changed, slices.SortedFunc(maps.Keys(c.unmerged), brokerapi.CompareShards)...)
 	clear(c.unmerged)
 	for _, ref := range changed {
 		listed, ok := catalog.Listed(ref)
@@ -170,7 +169,7 @@ func (c *Cluster) ForgetAssignments(id batch.LogID, shards int, deleted bool) {
 
 // reportAssignments returns the assignments for a heartbeat. The caller holds mu.
 func (c *Cluster) reportAssignments() (all []brokerapi.Assignment) {
-	refs := slices.SortedFunc(maps.Keys(c.unreported), shardref.Compare)
+	refs := slices.SortedFunc(maps.Keys(c.unreported), brokerapi.CompareShards)
 	if len(refs) <= maxReported {
 		c.reported = 0
 	}

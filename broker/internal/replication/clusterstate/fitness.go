@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"margay.dev/broker/internal/shards/shardref"
 	"margay.dev/broker/replica"
 	"margay.dev/internal/brokerapi"
 )
@@ -126,7 +125,7 @@ func (c *Cluster) resignAbandoned() {
 			c.abandoned[ref] = true
 		}
 	}
-	for _, ref := range slices.SortedFunc(maps.Keys(c.abandoned), shardref.Compare) {
+	for _, ref := range slices.SortedFunc(maps.Keys(c.abandoned), brokerapi.CompareShards) {
 		if before[ref] {
 			c.sendResign(c.known[ref])
 		}

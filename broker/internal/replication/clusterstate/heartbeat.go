@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/broker/internal/shards/shardref"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/wait"
 )
@@ -117,7 +116,7 @@ func (c *Cluster) SetRemnant(ref Ref, end brokerapi.Position) {
 
 // reportRemnants lists the lost copies that are not known to be empty. The caller holds mu.
 func (c *Cluster) reportRemnants() (all []brokerapi.Remnant) {
-	for _, ref := range slices.SortedFunc(maps.Keys(c.remnants), shardref.Compare) {
+	for _, ref := range slices.SortedFunc(maps.Keys(c.remnants), brokerapi.CompareShards) {
 		if r := c.remnants[ref]; r.Reading || r.Position.Length > 0 {
 			all = append(all, r)
 		}

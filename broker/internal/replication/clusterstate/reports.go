@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"margay.dev/broker/internal/shards/shardref"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
@@ -37,7 +36,7 @@ func (x *Reports) Delete(ref control.ShardRef) { delete(x.byShard, ref) }
 
 // AppendTo adds all reports to hb, in order of shard.
 func (x *Reports) AppendTo(hb *brokerapi.Heartbeat) {
-	for _, ref := range slices.SortedFunc(maps.Keys(x.byShard), shardref.Compare) {
+	for _, ref := range slices.SortedFunc(maps.Keys(x.byShard), brokerapi.CompareShards) {
 		r := x.byShard[ref]
 		hb.Votes = append(hb.Votes, r.Votes...)
 		hb.Losses = append(hb.Losses, r.Losses...)

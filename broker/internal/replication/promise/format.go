@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -65,9 +66,7 @@ func encode(counter uint64, records map[control.ShardRef]*record) []byte {
 
 // appendEntries appends records to data. A nil record becomes an empty entry, which cancels an earlier one.
 func appendEntries(data []byte, records map[control.ShardRef]*record) []byte {
-	for _, shard := range slices.SortedFunc(maps.Keys(records), func(a, b control.ShardRef) int {
-		return cmp.Or(bytes.Compare(a.Log[:], b.Log[:]), cmp.Compare(a.Shard, b.Shard))
-	}) {
+	for _, shard := range slices.SortedFunc(maps.Keys(records), brokerapi.CompareShards) {
 		r := cmp.Or(records[shard], &record{})
 		data = le.AppendUint64(le.AppendUint32(append(data, shard.Log[:]...), shard.Shard), r.Promised)
 		data = append(le.AppendUint32(data, uint32(len(r.state))), r.state...)

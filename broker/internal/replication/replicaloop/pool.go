@@ -27,7 +27,6 @@ import (
 	"margay.dev/broker/internal/shards/leader"
 	"margay.dev/broker/internal/shards/scheduler"
 	"margay.dev/broker/internal/shards/shardloop"
-	"margay.dev/broker/internal/shards/shardref"
 	"margay.dev/broker/shard"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
@@ -166,7 +165,7 @@ func (p *Pool) Copies() (all []Copy) {
 		}
 	}
 	p.mu.Unlock()
-	slices.SortFunc(all, func(a, b Copy) int { return shardref.Compare(a.Ref, b.Ref) })
+	slices.SortFunc(all, func(a, b Copy) int { return brokerapi.CompareShards(a.Ref, b.Ref) })
 	return all
 }
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/broker/internal/shards/shardref"
 	"margay.dev/broker/internal/tiering/tierwrite"
 	"margay.dev/broker/shard"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -39,7 +39,7 @@ type TierWarning struct {
 // TierStatsOf describes the tiered ones among the shards. It calls neither the store nor a shard's loop.
 func TierStatsOf(shards []*Shard) (stats TierStats) {
 	shards = slices.DeleteFunc(shards, func(s *Shard) bool { return !s.View().Tiered() })
-	slices.SortFunc(shards, func(a, b *Shard) int { return shardref.Compare(a.Ref, b.Ref) })
+	slices.SortFunc(shards, func(a, b *Shard) int { return brokerapi.CompareShards(a.Ref, b.Ref) })
 	for _, s := range shards {
 		v := s.View()
 		backlog := s.backlog(&v)

@@ -3,7 +3,6 @@
 package tierwrite
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -237,5 +237,5 @@ func (s *OrphanScan) Unswept(led *Shard) string {
 }
 
 func sortedIDs[V any](byLog map[batch.LogID]V) []batch.LogID {
-	return slices.SortedFunc(maps.Keys(byLog), func(a, b batch.LogID) int { return bytes.Compare(a[:], b[:]) })
+	return slices.SortedFunc(maps.Keys(byLog), brokerapi.CompareLogs)
 }
