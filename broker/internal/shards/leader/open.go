@@ -86,7 +86,7 @@ func (s *Loop) AdoptKeys(standby *shardkeys.Standby) { s.keys.Warm = standby.Tak
 
 // Serve reports to the core which of its sessions are connected. The events go through the inbox, so
 // that their effects are performed.
-func (s *Loop) Serve() { s.inbox.addSessions(s.factory.Sessions.registry.Connected(s.Ref)) }
+func (s *Loop) Serve() { s.inbox.addSessions(s.factory.Sessions.Connected(s.Ref)) }
 
 // Close refuses new requests with why, unless an earlier call has given a reason. Those in the inbox
 // stay there. It is safe for concurrent use.

@@ -10,13 +10,13 @@ import (
 )
 
 func TestOldConnectionCannotEndAMovedSession(t *testing.T) {
-	var r WillRegistry
+	var r Sessions
 	var ref control.ShardRef
 	r.Swap(ref, 7, "old")
 	if previous := r.Swap(ref, 7, "new"); previous != "old" {
 		t.Fatalf("the previous owner is %v", previous)
 	}
-	r.IfOwner(ref, 7, "old", func() { t.Error("the old connection still owns the session") })
+	r.ifOwner(ref, 7, "old", func() { t.Error("the old connection still owns the session") })
 	if r.Release(ref, 7, "old") || !slices.Equal(r.Connected(ref), []uint64{7}) {
 		t.Fatal("the old connection ended the session")
 	}
