@@ -66,14 +66,11 @@ func (cfg Config) withDefaults() Config {
 func assemble(cfg Config, stepped *Stepped) *Host {
 	cfg = cfg.withDefaults()
 	h := &Host{
-		cfg: cfg, log: cfg.Logger, stepped: stepped, results: make(chan func(), 1024), woken: make(chan struct{}, 1),
+		cfg: cfg, log: cfg.Logger, cluster: cfg.Cluster, stepped: stepped, results: make(chan func(), 1024), woken: make(chan struct{}, 1),
 		health:  health{shards: map[Ref]Unwell{}, open: map[Ref]*Shard{}, purges: map[batch.LogID]error{}, moved: make(chan struct{})},
 		catalog: catalog{logs: map[batch.LogID]*catalogLog{}, addresses: map[string]string{}, dirty: map[batch.LogID]bool{}},
 		routes:  router.New(0, cfg.Node, nil), entries: map[Ref]*shardEntry{}, retries: map[batch.LogID]time.Time{},
 		seeds: map[Ref]*tierrecover.Seed{},
-	}
-	if cfg.Cluster != nil {
-		h.cluster = cfg.Cluster.state
 	}
 	if stepped != nil {
 		h.runner.Queue = &stepped.jobs

@@ -3,8 +3,6 @@
 package host
 
 import (
-	"context"
-
 	"margay.dev/broker/internal/disk/diskhealth"
 	"margay.dev/broker/internal/replication/clusterstate"
 	"margay.dev/broker/internal/replication/replicaloop"
@@ -27,42 +25,11 @@ type (
 // Cluster is the state that a broker's replicas share: sessions with peers, promises, and reports for
 // the control plane. Pass it to one [Host] as [Config.Cluster]. A transport connects it to its peers.
 // It is safe for concurrent use.
-type Cluster struct {
-	state *clusterstate.Cluster
-}
+type Cluster = clusterstate.Cluster
 
 // OpenCluster reads the broker's promises and assignments. It returns a [*storage.CorruptError] if they
 // are lost.
-func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
-	state, err := clusterstate.Open(cfg)
-	if err != nil {
-		return nil, err
-	}
-	return &Cluster{state: state}, nil
-}
-
-// Undialed returns the peers to which this broker has no outbound session, in order of name.
-func (c *Cluster) Undialed() (nodes []brokerapi.Node) { return c.state.Undialed() }
-
-// Connect starts a session with an authenticated peer, replacing any earlier one in that direction.
-// It refuses a peer that is not registered, or whose data directory was wiped or restored.
-func (c *Cluster) Connect(node string, incarnation brokerapi.Incarnation, outbound bool, link Link) (*PeerSession, error) {
-	return c.state.Connect(node, incarnation, outbound, link)
-}
-
-// Tick pings the peers, detects silent ones, and compares their clocks and disks with this broker's. It
-// is unrelated to the tick of a schedule.
-func (c *Cluster) Tick() { c.state.Review() }
-
-// SetCopyRate replaces [ClusterConfig.CopyRate].
-func (c *Cluster) SetCopyRate(bytesPerSecond int64) { c.state.SetCopyRate(bytesPerSecond) }
-
-// HandOver moves the lead of every shard away from this broker. It returns when that is done, when
-// the remaining shards have no replica that could take over, or when ctx ends.
-func (c *Cluster) HandOver(ctx context.Context) { c.state.HandOver(ctx) }
-
-// BeginHandOver is [Cluster.HandOver] without the wait.
-func (c *Cluster) BeginHandOver() { c.state.BeginHandOver() }
+func OpenCluster(cfg ClusterConfig) (*Cluster, error) { return clusterstate.Open(cfg) }
 
 // Heartbeat returns the host's current report to the control plane. It does not touch the disk.
 func (h *Host) Heartbeat() brokerapi.Heartbeat {

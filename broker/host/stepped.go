@@ -9,7 +9,6 @@ import (
 
 	"margay.dev/broker/internal/replication/replicaloop"
 	"margay.dev/internal/brokerapi"
-	"margay.dev/storage"
 )
 
 // Stepped is a host that a simulation drives from one goroutine, in any order. It runs the same
@@ -115,19 +114,9 @@ func (x *Stepped) Turn(ctx context.Context, s *Shard) (ended bool, err error) {
 
 // Replica is a simulated broker's copy of a replicated shard.
 type Replica struct {
-	Ref   Ref
-	turns *replicaloop.Replica
+	*replicaloop.Replica
+	Ref Ref
 }
-
-// Busy reports whether the replica has work for another turn.
-func (r *Replica) Busy() bool { return r.turns.Busy() }
-
-// Pause returns how long the replica may go without a turn if nothing arrives.
-func (r *Replica) Pause() time.Duration { return r.turns.Pause() }
-
-// Inspect returns the replica's log, or nil if it is closed, and the length known to be committed. It
-// may be called only between turns of a [Stepped] host.
-func (r *Replica) Inspect() (log storage.Log, mark uint64) { return r.turns.Inspect() }
 
 // Replicas returns the host's copies of replicated shards, in order.
 func (x *Stepped) Replicas() []*Replica {
@@ -137,7 +126,7 @@ func (x *Stepped) Replicas() []*Replica {
 			continue
 		}
 		if x.members[s.replica] == nil {
-			x.members[s.replica] = &Replica{Ref: ref, turns: s.replica}
+			x.members[s.replica] = &Replica{Ref: ref, Replica: s.replica}
 		}
 		all = append(all, x.members[s.replica])
 	}
@@ -148,7 +137,7 @@ func (x *Stepped) Replicas() []*Replica {
 // TurnReplica runs one turn of a replica, which includes the [Shard] that it leads, and reports whether
 // it was the last. A leader's flush is a job for [Stepped.Work].
 func (x *Stepped) TurnReplica(ctx context.Context, r *Replica) (ended bool) {
-	ended = x.turn(r.Ref, r.turns)
+	ended = x.turn(r.Ref, r.Replica)
 	if len(x.h.catalog.dirty) > 0 || len(x.h.woken) > 0 {
 		x.h.apply(ctx)
 	}

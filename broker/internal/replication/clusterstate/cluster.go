@@ -32,7 +32,7 @@ import (
 // Ref names a shard.
 type Ref = control.ShardRef
 
-// ReviewInterval is how often [Cluster.Review] must be called. Silence is counted in reviews, so a
+// ReviewInterval is how often [Cluster.Tick] must be called. Silence is counted in reviews, so a
 // broker that was itself paused does not blame its peers.
 const ReviewInterval = diskhealth.ReviewInterval
 
@@ -156,8 +156,9 @@ func (c *Cluster) Undialed() (nodes []brokerapi.Node) {
 	return c.peers.Undialed()
 }
 
-// Review pings the peers, detects silent ones, and compares their clocks and disks with this broker's.
-func (c *Cluster) Review() {
+// Tick runs one review: it pings the peers, detects silent ones, and compares their clocks and disks
+// with this broker's. It is unrelated to the tick of a schedule.
+func (c *Cluster) Tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reviews++
