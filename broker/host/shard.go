@@ -6,6 +6,7 @@ import (
 	"margay.dev/broker/internal/reading/logsearch"
 	"margay.dev/broker/internal/reading/shardlog"
 	"margay.dev/broker/internal/shards/leader"
+	"margay.dev/broker/internal/shards/shardloop"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -21,9 +22,9 @@ type (
 	// Replier sends the responses to publishes. It is called on the shard's loop and must not block.
 	Replier = leader.Replier
 	// Waiter receives the response to an event. It is called once, on the shard's loop, and must not block.
-	Waiter = leader.Waiter
+	Waiter = shardloop.Waiter
 	// Func is a [Waiter] that is a function.
-	Func = leader.Func
+	Func = shardloop.Func
 	// Taker receives the deliveries of one consumer. It is called on the shard's loop and must not block.
 	Taker = leader.Taker
 	// Shared is a committed batch that is read once for all consumers of its records.

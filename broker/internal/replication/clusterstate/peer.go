@@ -14,13 +14,7 @@ import (
 // This file connects package [peersession] to the transport, and routes messages to the replicas.
 
 // Link is a transport's connection to a peer. Its methods must not block or call the [Cluster].
-type Link interface {
-	// Send queues a copy of m and reports whether it did. Responses are delivered in order, and so are
-	// the requests of one shard, apart from its repair. If one is lost, none after it is delivered.
-	Send(m *replica.Message) bool
-	// Close ends the connection.
-	Close()
-}
+type Link = peersession.Link
 
 // PeerSession is one connection with a peer. On an outbound session this broker sends the requests of
 // the shards that it leads. On an inbound session it responds as a follower.

@@ -9,6 +9,7 @@ import (
 	"margay.dev/broker/internal/delivery/fanout"
 	"margay.dev/broker/internal/shards/compaction"
 	"margay.dev/broker/internal/shards/shardjobs"
+	"margay.dev/broker/internal/shards/shardloop"
 	"margay.dev/broker/shard"
 )
 
@@ -82,7 +83,7 @@ func (s *Shard) respond() {
 			if first := to.Lane.Answer(to, a.Ack, a.Err); first {
 				s.touched = append(s.touched, to.Lane)
 			}
-		case Waiter:
+		case shardloop.Waiter:
 			to.Answered(a)
 		}
 	}

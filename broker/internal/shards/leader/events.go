@@ -10,28 +10,16 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Waiter receives the response to an event. It is called once, on the shard's loop, and must
-// not block.
-type Waiter interface {
-	Answered(a shard.Answer)
-}
-
 // posted is a queued event and its waiter.
 type posted struct {
 	event shard.Event
-	to    Waiter
+	to    shardloop.Waiter
 }
-
-// Func is a Waiter that is a function.
-type Func func(shard.Answer)
-
-// Answered calls the function.
-func (f Func) Answered(a shard.Answer) { f(a) }
 
 // Post queues an event for the core. to must be the event's To field, or nil if no response is
 // needed. Post never blocks; it returns an error if the inbox is full. Events queued together share
 // one write and flush, after the publishes of the same round.
-func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
+func (s *Shard) Post(event shard.Event, to shardloop.Waiter) *code.Error {
 	return s.inbox.Post(event, to)
 }
 
