@@ -33,7 +33,7 @@ func (f *feed) admit(ctx context.Context) error {
 			f.over(r.watch)
 			ends = append(ends, r)
 		case r.why == nil:
-			f.w.refuse(r.corr, noWatch(r.watch.id))
+			f.w.cfg.Refuse(r.corr, noWatch(r.watch.id))
 		}
 	}
 	err := f.checkOffsets(ctx, adds)
@@ -49,7 +49,7 @@ func (f *feed) admit(ctx context.Context) error {
 	if err != nil {
 		f.refuseAll(adds, err)
 		for _, r := range ends { // these may refer to the refused watches
-			f.w.refuse(r.corr, noWatch(r.watch.id))
+			f.w.cfg.Refuse(r.corr, noWatch(r.watch.id))
 		}
 		return err
 	}
@@ -83,7 +83,7 @@ func (f *feed) refuseAll(adds []*watch, why error) {
 	for _, x := range adds {
 		delete(f.watches, x)
 		x.over = true
-		f.w.refuse(x.corr, why)
+		f.w.cfg.Refuse(x.corr, why)
 		f.w.forget(x)
 	}
 }
@@ -192,7 +192,7 @@ func (f *feed) end(r request) {
 	e.Resume, e.Generation = f.resume(r.watch)
 	if r.why != nil {
 		e.Code, e.Message = r.why.Code, r.why.Message
-		f.w.told(r.why)
+		f.w.cfg.Ended(r.why)
 	}
 	f.add(r.corr, e)
 	f.w.forget(r.watch)

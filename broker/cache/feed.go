@@ -241,10 +241,10 @@ func (f *feed) finish(end *wire.End) {
 	for _, r := range f.take() {
 		switch {
 		case !r.end:
-			f.w.refuse(r.watch.corr, why)
+			f.w.cfg.Refuse(r.watch.corr, why)
 			f.w.forget(r.watch)
 		case r.why == nil:
-			f.w.refuse(r.corr, noWatch(r.watch.id))
+			f.w.cfg.Refuse(r.corr, noWatch(r.watch.id))
 		}
 	}
 	if f.sub == nil {
@@ -257,7 +257,7 @@ func (f *feed) finish(end *wire.End) {
 			Shard: f.id, Code: end.Code, Message: end.Message, Resume: f.sub.Next(), Generation: f.shard.View().Generation,
 		})
 		if end.Code != 0 {
-			f.w.told(why)
+			f.w.cfg.Ended(why)
 		}
 	}
 	if f.sub.Flush() != nil || (end == nil && !retired) {

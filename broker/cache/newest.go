@@ -36,7 +36,7 @@ func (v *newestView) Batch(buf []byte, seq uint64) (batch.Batch, error) {
 }
 
 func newestOf(ctx context.Context, s *host.Shard) (*newestView, error) {
-	index, staged, view, err := s.NewestRecordsWithTimes(ctx)
+	index, staged, view, err := s.NewestRecords(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -113,10 +113,6 @@ func (w *Watcher) Wait() {
 	w.fail(nil)
 }
 
-func (w *Watcher) refuse(corr uint64, why error) { w.cfg.Refuse(corr, why) }
-
-func (w *Watcher) told(why *code.Error) { w.cfg.Ended(why) }
-
 func errLaneClosed() *code.Error { return code.New(code.Closed, "the lane is closed") }
 
 func noWatch(id uint64) *code.Error {

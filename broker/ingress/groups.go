@@ -215,7 +215,7 @@ func (l *lane) groupQuery(ctx context.Context, corr uint64, f *wire.GroupQuery) 
 		if err == nil {
 			err = l.checkSize(out)
 		}
-		return framed(out, err)
+		return frameOrNil(out, err)
 	})
 }
 
@@ -239,7 +239,7 @@ func (l *lane) browse(ctx context.Context, corr uint64, f *wire.Browse) error {
 	offset, isLookup := f.Lookup() // first, because a quota can lower a listing's limit to that of a lookup
 	return l.asyncRead(ctx, corr, s, func() (wire.Frame, error) {
 		f.Limit = l.pageLimit(s, f.Limit)
-		return framed(metered(l, s, func() (*wire.Browsed, error) {
+		return frameOrNil(metered(l, s, func() (*wire.Browsed, error) {
 			page, err := queue.Browse(ctx, s, f)
 			if err != nil || !isLookup {
 				return page, err
@@ -248,8 +248,6 @@ func (l *lane) browse(ctx context.Context, corr uint64, f *wire.Browse) error {
 		}))
 	})
 }
-
-func framed[F wire.Frame](f F, err error) (wire.Frame, error) { return frameOrNil(f, err) }
 
 // asyncRead asynchronously serves a read that may be large or slow.
 func (l *lane) asyncRead(ctx context.Context, corr uint64, s *host.Shard, respond func() (wire.Frame, error)) error {

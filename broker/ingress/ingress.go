@@ -9,7 +9,6 @@ package ingress
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -296,10 +295,7 @@ func (s *Server) Connections() int {
 
 // frameError encodes err as an error frame, and counts it.
 func (l *lane) frameError(corr uint64, err error) []byte {
-	var typed *code.Error
-	if !errors.As(err, &typed) {
-		typed = code.From(err)
-	}
+	typed := code.From(err)
 	if typed == errOversized { // errors.Is would match every error with its code
 		return wire.AppendFrame(nil, corr, &wire.Oversized{})
 	}

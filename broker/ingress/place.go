@@ -60,7 +60,7 @@ func applyPlace(ctx context.Context, s *host.Shard, op wire.PlaceOp, home func(k
 		}
 		return found, nil
 	case wire.PlaceScatter:
-		err = s.RaisePlacement(ctx, shard.PlacementScattered)
+		err = s.PlacementTracker().Raise(ctx, shard.PlacementScattered)
 	case wire.PlaceConfirm:
 		err = s.PlacementTracker().Change(ctx, shard.PlaceFoundHome)
 	case wire.PlaceReview:

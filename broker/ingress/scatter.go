@@ -129,7 +129,7 @@ func (l *lane) scatter(ctx context.Context, f *wire.Scatter) (wire.Frame, error)
 	result := l.conn.srv.declareEverywhere(ctx, rl)
 	if result.complete() {
 		for _, s := range local {
-			s.RaisePlacementLater(shard.PlacementAnnounced)
+			s.PlacementTracker().RaiseLater(shard.PlacementAnnounced)
 		}
 	}
 	return &result.Placement, nil

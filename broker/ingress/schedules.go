@@ -150,7 +150,7 @@ func (l *lane) scheduleQuery(ctx context.Context, f *wire.ScheduleQuery) (wire.F
 		return nil, code.New(code.Overloaded, "the connection has too many large reads in progress").Retry(time.Second)
 	}
 	defer l.releaseReadPermit()
-	return framed(metered(l, s, func() (*wire.Schedules, error) {
+	return frameOrNil(metered(l, s, func() (*wire.Schedules, error) {
 		_, err := s.Do(ctx, func(to any) shard.Event {
 			ev.To = to
 			return ev

@@ -95,7 +95,7 @@ func (x *watching) endIfScattered(s *host.Shard) {
 	if stop := x.scatter[s.Ref.Shard]; stop != nil {
 		stop()
 	}
-	x.scatter[s.Ref.Shard] = s.OnScattered(func() { x.conn.cancelSubscription(x.lane.lane, shard.ErrScattered(noWatches)) })
+	x.scatter[s.Ref.Shard] = s.PlacementTracker().OnScattered(func() { x.conn.cancelSubscription(x.lane.lane, shard.ErrScattered(noWatches)) })
 }
 
 // forgetShards undoes endIfScattered.

@@ -86,7 +86,7 @@ func (w *Window) Head(pos int64) (batch.Batch, int, error) {
 		return nil, 0, &FaultError{Position: pos, Err: err}
 	case int64(n) > w.size-pos:
 		return nil, 0, &FaultError{Position: pos, Err: fmt.Errorf("batch declares %d bytes, but only %d remain in the file: %w", n, w.size-pos, batch.ErrShort)}
-	case !assignedSound(b):
+	case !Assigned(b):
 		return nil, 0, &FaultError{Position: pos, Err: batch.ErrChecksum}
 	}
 	return batch.Batch(b), n, nil
@@ -120,9 +120,7 @@ const (
 var batchMagic = [4]byte{'M', 'G', 'B', '1'}
 
 // Assigned reports whether b begins with an assigned part whose checksum is good.
-func Assigned(b []byte) bool { return assignedSound(b) }
-
-func assignedSound(b []byte) bool {
+func Assigned(b []byte) bool {
 	return len(b) >= batchAssigned && checksum(b[batchMagicAt:batchAssigned]) == le.Uint32(b)
 }
 
@@ -130,7 +128,7 @@ func assignedSound(b []byte) bool {
 // attributes. Such a batch is undamaged even if this release cannot parse it.
 func (w *Window) sound(pos int64) (bool, error) {
 	head, err := w.Bytes(pos, batch.HeaderSize)
-	if err != nil || len(head) < batch.HeaderSize || [4]byte(head[batchMagicAt:]) != batchMagic || !assignedSound(head) {
+	if err != nil || len(head) < batch.HeaderSize || [4]byte(head[batchMagicAt:]) != batchMagic || !Assigned(head) {
 		return false, err
 	}
 	n := le.Uint32(head[batchSizeAt:])

@@ -21,14 +21,9 @@ const (
 	lookAgain  = 10 * time.Millisecond // polling interval during that wait
 )
 
-// Infos returns the state of a shard's groups. If f.Look is set, it waits up to 2 s for exact
-// counts.
-func Infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, error) {
-	return PermittedInfos(ctx, s, f, nil)
-}
-
-// PermittedInfos is like [Infos] for a grant that is limited to key patterns, unless they are nil. It lists
-// only the groups that the grant may consume, and refuses a query that names another.
+// PermittedInfos returns the state of a shard's groups. If f.Look is set, it waits up to 2 s for exact
+// counts. Unless patterns is nil, it lists only the groups that a grant limited to those keys may
+// consume, and refuses a query that names another.
 func PermittedInfos(ctx context.Context, s Shard, f *wire.GroupQuery, patterns []string) (*wire.GroupInfos, error) {
 	until := time.Now().Add(lookWithin)
 	for {
@@ -119,14 +114,8 @@ type archive interface {
 	ArchivedAppendTime(offset uint64) (micros int64, fetching bool)
 }
 
-// Oldest returns the append time of a group's oldest outstanding message (us), or 0 if there is
-// none or it is unknown.
-func Oldest(s Shard, x *group.Info) int64 {
-	appended, _ := oldestAppend(s, x)
-	return appended
-}
-
-// oldestAppend is [Oldest]. While fetching is true, the result is an estimate.
+// oldestAppend returns the append time of a group's oldest outstanding message (us), or 0 if there is
+// none or it is unknown. If fetching is set, the time is an estimate until the store responds.
 func oldestAppend(s Shard, x *group.Info) (micros int64, fetching bool) {
 	if x.Next >= x.End {
 		return 0, false

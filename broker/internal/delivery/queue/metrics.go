@@ -226,7 +226,7 @@ func shardStats(ctx context.Context, s *host.Shard) ([]groupStats, error) {
 	for i := range infos {
 		out[i] = statsOf(&infos[i])
 		if ctx.Err() == nil {
-			out[i].oldest = Oldest(s, &infos[i])
+			out[i].oldest, _ = oldestAppend(s, &infos[i])
 		}
 		out[i].consumers = consumers[i]
 		// Ages are computed from the wall clock. A zero time stays zero.

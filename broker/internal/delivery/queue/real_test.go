@@ -457,7 +457,7 @@ func TestSweepIsRepeatedOnAnIdleLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(150 * time.Second)
-		infos, err := queue.Infos(t.Context(), r.shard(0), &wire.GroupQuery{Group: "workers"})
+		infos, err := queue.PermittedInfos(t.Context(), r.shard(0), &wire.GroupQuery{Group: "workers"}, nil)
 		if err != nil || infos.Infos[0].Totals.Expired != 1 {
 			t.Errorf("the message has not expired: %+v, %v", infos, err)
 		}

@@ -12,11 +12,6 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Export is [Shard.ExportTiers] with the objects, and without a context.
-func (s *Shard) Export(emit func(file string, data []byte) error) error {
-	return s.ExportTiers(context.Background(), true, emit)
-}
-
 // ExportTiers passes the files of the shard's committed log to emit, as [storage.Disk.Export] does. A
 // memory log has no files.
 //

@@ -132,16 +132,9 @@ func (s *Shard) Keys(ctx context.Context) (*keyindex.Index, *code.Error) {
 }
 
 // NewestRecords returns an index of each key's newest record, which reflects at least the returned
-// view. The entry of a tombstone has expired. While the index is being built, the error is
-// [code.Opening].
-func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, shard.View, *code.Error) {
-	index, _, v, err := s.NewestRecordsWithTimes(ctx)
-	return index, v, err
-}
-
-// NewestRecordsWithTimes is like [Shard.NewestRecords]. The times cover every record that the caller
-// finds in the index afterwards.
-func (s *Shard) NewestRecordsWithTimes(ctx context.Context) (*keyindex.Index, *newestindex.StagedTimes, shard.View, *code.Error) {
+// view. The entry of a tombstone has expired. The times cover every record that the caller finds in
+// the index afterwards. While the index is being built, the error is [code.Opening].
+func (s *Shard) NewestRecords(ctx context.Context) (*keyindex.Index, *newestindex.StagedTimes, shard.View, *code.Error) {
 	if v := s.View(); v.Tiered() {
 		return nil, nil, v, shard.ErrTieredKeys()
 	}
