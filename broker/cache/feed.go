@@ -119,17 +119,15 @@ func (f *feed) serve(ctx context.Context) *wire.End {
 			return nil
 		}
 		f.rest()
-		later, stop := f.later()
 		select {
 		case <-f.ready():
 		case <-f.wake:
-		case <-later:
+		case <-f.later():
 		case <-ctx.Done():
 		case <-progress.C:
 			f.tellProgress()
 			progress.Reset(idletimer.Shorten(stream.ProgressEvery))
 		}
-		stop()
 	}
 }
 
@@ -169,12 +167,11 @@ func (f *feed) ready() <-chan struct{} {
 }
 
 // later returns a channel that fires when a postponed catch-up is due, and a function to stop it.
-func (f *feed) later() (<-chan time.Time, func()) {
+func (f *feed) later() <-chan time.Time {
 	if len(f.catching) == 0 || f.sub.Throttled() || f.awaitsSlot {
-		return nil, func() {}
+		return nil
 	}
-	t := time.NewTimer(time.Until(f.idleUntil))
-	return t.C, func() { t.Stop() }
+	return time.After(time.Until(f.idleUntil))
 }
 
 func (f *feed) tellProgress() {

@@ -21,8 +21,6 @@ func (h *Host) next(ctx context.Context, changes <-chan *brokerapi.Change) error
 	if err := h.cluster.Disown(); err != nil {
 		return err
 	}
-	timer := time.NewTimer(h.untilRetry())
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -35,7 +33,7 @@ func (h *Host) next(ctx context.Context, changes <-chan *brokerapi.Change) error
 	case result := <-h.results:
 		result()
 	case <-h.woken:
-	case <-timer.C:
+	case <-time.After(h.untilRetry()):
 	}
 	for range len(h.results) {
 		(<-h.results)()

@@ -155,8 +155,7 @@ func (c *conn) endSessions(why error) {
 func (c *conn) reportEnd(key lastKey, ev shard.Event) *code.Error {
 	s := c.srv
 	defer s.cfg.Sessions.Release(key.ref, key.id, c)
-	timeout := time.NewTimer(lastPatience)
-	defer timeout.Stop()
+	timeout := time.After(lastPatience)
 	for {
 		to, refused := led(s.cfg.Table.Load(), key.ref.Log, key.ref.Shard)
 		if refused == nil {
@@ -165,14 +164,12 @@ func (c *conn) reportEnd(key lastKey, ev shard.Event) *code.Error {
 		if refused == nil || refused.Class != code.ClassRefused || refused.Code == code.NotLeader {
 			return refused
 		}
-		again := time.NewTimer(lastRetry)
 		select {
-		case <-again.C:
-		case <-timeout.C:
+		case <-time.After(lastRetry):
+		case <-timeout:
 			return refused
 		case <-s.draining:
 			return refused
 		}
-		again.Stop()
 	}
 }

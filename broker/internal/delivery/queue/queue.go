@@ -228,8 +228,7 @@ func (l *Lane) depart(orderly bool) {
 		if left = again; len(left) == 0 || time.Now().After(until) {
 			return
 		}
-		t := time.NewTimer(retryPost)
-		<-t.C
+		time.Sleep(retryPost)
 	}
 }
 

@@ -37,26 +37,23 @@ func (l *Lane) Serve(ctx context.Context) *wire.ConsumeEnd {
 			}
 			continue
 		}
-		later, stop := l.later()
 		select {
 		case <-l.wake:
-		case <-later:
+		case <-l.later():
 		case <-ctx.Done():
 		case <-progress.C:
 			l.progressIfDue()
 			progress.Reset(idletimer.Shorten(ProgressEvery))
 		}
-		stop()
 	}
 }
 
 // later returns a timer for retrying overloaded shards, or a nil channel if there are none.
-func (l *Lane) later() (<-chan time.Time, func()) {
+func (l *Lane) later() <-chan time.Time {
 	if !l.retrying {
-		return nil, func() {}
+		return nil
 	}
-	t := time.NewTimer(retryPost)
-	return t.C, func() { t.Stop() }
+	return time.After(retryPost)
 }
 
 // Step writes some queued frames and reports whether more are ready. If over is true, the consumer

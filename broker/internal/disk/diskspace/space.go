@@ -104,11 +104,9 @@ func (s *Space) Watch(ctx context.Context, pauses bool) {
 }
 
 func (s *Space) awaitWrite(ctx context.Context) {
-	limit := time.NewTimer(time.Minute)
-	defer limit.Stop()
 	select {
 	case <-s.used:
-	case <-limit.C:
+	case <-time.After(time.Minute):
 	case <-ctx.Done():
 	}
 }

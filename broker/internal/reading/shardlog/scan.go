@@ -39,12 +39,10 @@ func Scanning() *code.Error {
 // Acquire waits for the lock, for at most scanSlice. After a nil result the caller must call
 // [Scan.Release].
 func (c *Scan) Acquire(ctx context.Context) *code.Error {
-	patience := time.NewTimer(scanSlice)
-	defer patience.Stop()
 	select {
 	case c.lock <- struct{}{}:
 		return nil
-	case <-patience.C:
+	case <-time.After(scanSlice):
 		return Scanning()
 	case <-ctx.Done():
 		return code.From(ctx.Err())

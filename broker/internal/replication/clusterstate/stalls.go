@@ -94,17 +94,14 @@ func (c *Cluster) runDiskTest() {
 // KeepCounts saves the write counters each second and runs the disk tests, until ctx ends. One goroutine
 // does both, so that a test never skips the write because a save is in progress.
 func (c *Cluster) KeepCounts(ctx context.Context) {
-	timer := time.NewTimer(time.Second)
-	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.testDue:
 			c.runDiskTest()
-		case <-timer.C:
+		case <-time.After(time.Second):
 			c.SaveCounts()
 		}
-		timer.Reset(time.Second)
 	}
 }

@@ -49,11 +49,9 @@ func (s *Shard) unsettledBytes(ctx context.Context) (int64, error) {
 	if measured == nil || s.inbox.simulated != nil { // a simulator runs the read only after this call
 		return estimate, nil
 	}
-	timer := time.NewTimer(measurePatience)
-	defer timer.Stop()
 	select {
 	case <-measured:
-	case <-timer.C:
+	case <-time.After(measurePatience):
 		return estimate, nil
 	case <-ctx.Done():
 		return estimate, nil

@@ -92,11 +92,9 @@ func (t *Tasks) Post(e shard.Event, to Waiter) {
 		if err == nil || err.Code != code.Overloaded {
 			return
 		}
-		timer := time.NewTimer(err.RetryAfter)
 		select {
-		case <-timer.C:
+		case <-time.After(err.RetryAfter):
 		case <-t.quit:
-			timer.Stop()
 			return
 		}
 	}
