@@ -166,7 +166,7 @@ func (f *feed) ready() <-chan struct{} {
 	return f.sub.Ready()
 }
 
-// later returns a channel that fires when a postponed catch-up is due, and a function to stop it.
+// later returns a channel that fires when a postponed catch-up is due, or nil if none is.
 func (f *feed) later() <-chan time.Time {
 	if len(f.catching) == 0 || f.sub.Throttled() || f.awaitsSlot {
 		return nil

@@ -107,16 +107,3 @@ func (s *Groups) eachLive(offsets span, f func(span)) {
 		}
 	}
 }
-
-// LiveWithinEach counts the offsets of [Groups.LiveSet] in each span. The spans must be in order and must not
-// overlap.
-func (s *Groups) LiveWithinEach(spans []Span) []uint64 {
-	live := make([]uint64, len(spans))
-	if len(spans) == 0 {
-		return live
-	}
-	for i, t := range s.LiveSet(spans[0].From, spans[len(spans)-1].To).Tallies(spans) {
-		live[i] = t.Count
-	}
-	return live
-}

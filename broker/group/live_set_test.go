@@ -21,7 +21,8 @@ func TestLiveSetHasEachLiveMessageOnce(t *testing.T) {
 			spans = append(spans, Span{from, from + 1 + rng.Uint64N(150)})
 		}
 		set := s.LiveSet(0, end)
-		for i, got := range s.LiveWithinEach(spans) {
+		for i, tally := range s.LiveSet(spans[0].From, spans[len(spans)-1].To).Tallies(spans) {
+			got := tally.Count
 			var want uint64
 			for o := spans[i].From; o < spans[i].To; o++ {
 				if set.Has(o) != s.Live(o) {

@@ -3,7 +3,6 @@
 package host_test
 
 import (
-	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -149,7 +148,7 @@ func TestExportPostponesTheSweep(t *testing.T) {
 	all := x.storedNames()
 	var exported []string
 	trimmed := false
-	err := x.shard(x.a).ExportTiers(context.Background(), true, func(file string, _ []byte) error {
+	err := x.shard(x.a).ExportTiers(t.Context(), true, func(file string, _ []byte) error {
 		if !trimmed {
 			trimmed = true
 			x.trimRows(x.a, 2)
