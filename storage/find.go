@@ -4,6 +4,7 @@ package storage
 
 import (
 	"fmt"
+	"sort"
 
 	"margay.dev/storage/segment"
 	"margay.dev/wire/batch"
@@ -74,18 +75,11 @@ func (l *Disk) FindTime(us int64) (uint64, error) {
 // firstWith returns the first segment that satisfies reached, which must be monotonic. The caller
 // holds mu.
 func (l *Disk) firstWith(reached func(*seg) bool) *seg {
-	lo, hi := 0, len(l.segs)
-	for lo < hi {
-		if m := (lo + hi) / 2; reached(l.segs[m]) {
-			hi = m
-		} else {
-			lo = m + 1
-		}
-	}
-	if lo == len(l.segs) {
+	i := sort.Search(len(l.segs), func(i int) bool { return reached(l.segs[i]) })
+	if i == len(l.segs) {
 		return nil
 	}
-	return l.segs[lo]
+	return l.segs[i]
 }
 
 func (l *Disk) searchIn(v *view, pick func([]segment.Entry) (segment.Entry, bool), found func(batch.Batch, int64) bool) error {

@@ -3,6 +3,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -87,15 +88,7 @@ func (l *Disk) viewAt(seq, until uint64) (v view, done bool, err error) {
 		l.mu.Unlock()
 		return view{}, done, err
 	}
-	i, found := slices.BinarySearchFunc(l.segs, seq, func(s *seg, seq uint64) int {
-		switch {
-		case s.Base > seq:
-			return 1
-		case s.Base == seq:
-			return 0
-		}
-		return -1
-	})
+	i, found := slices.BinarySearchFunc(l.segs, seq, func(s *seg, seq uint64) int { return cmp.Compare(s.Base, seq) })
 	if !found {
 		i--
 	}

@@ -48,16 +48,8 @@ func (l *LiveMessages) Has(offset, sequence uint64, relocated bool) bool {
 	if relocated {
 		return l.places[offset] == sequence
 	}
-	lo, hi := 0, len(l.spans)
-	for lo < hi {
-		mid := (lo + hi) / 2
-		if l.spans[mid].To <= offset {
-			lo = mid + 1
-		} else {
-			hi = mid
-		}
-	}
-	return lo < len(l.spans) && l.spans[lo].From <= offset
+	i := sort.Search(len(l.spans), func(i int) bool { return l.spans[i].To > offset })
+	return i < len(l.spans) && l.spans[i].From <= offset
 }
 
 // HasMessage reports whether any copy of a message is needed.

@@ -5,6 +5,7 @@ package segment
 import (
 	"fmt"
 	"slices"
+	"sort"
 
 	"margay.dev/wire/batch"
 )
@@ -215,12 +216,7 @@ func ByTime(entries []Entry, us int64) (Entry, bool) {
 
 // before returns the last entry that does not satisfy beyond, which must be monotonic.
 func before(entries []Entry, beyond func(Entry) bool) (Entry, bool) {
-	i, _ := slices.BinarySearchFunc(entries, struct{}{}, func(e Entry, _ struct{}) int {
-		if beyond(e) {
-			return 1
-		}
-		return -1
-	})
+	i := sort.Search(len(entries), func(i int) bool { return beyond(entries[i]) })
 	if i == 0 {
 		return Entry{}, false
 	}
