@@ -349,8 +349,7 @@ func getBuffer(n int64) *[]byte {
 	if p, ok := writeBuffers.Get().(*[]byte); ok {
 		return p
 	}
-	p := make([]byte, 0, min(n, joinBytes))
-	return &p
+	return new(make([]byte, 0, min(n, joinBytes)))
 }
 
 func putBuffer(p *[]byte) {

@@ -3,6 +3,7 @@
 package storage
 
 import (
+	"maps"
 	"math"
 	"sync"
 
@@ -77,11 +78,7 @@ func (p *positionCache) put(v *view, l *Disk, seq uint64, positions []int64) {
 func (p *positionCache) forget(l *Disk) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for key := range p.groups {
-		if key.log == l {
-			delete(p.groups, key)
-		}
-	}
+	maps.DeleteFunc(p.groups, func(key positionKey, _ *[positionGroup]uint32) bool { return key.log == l })
 }
 
 // walkBuffers pools the read buffers of walk.

@@ -5,6 +5,7 @@ package cache
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -275,12 +276,7 @@ func (h *history) send(f *feed) error {
 
 // anyOpen reports whether any of the history's watches is still open.
 func (h *history) anyOpen() bool {
-	for _, x := range h.watches {
-		if !x.over {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(h.watches, func(x *watch) bool { return !x.over })
 }
 
 func (h *history) done(f *feed) error {

@@ -3,6 +3,8 @@
 package group
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
 	"margay.dev/wire/batch"
@@ -131,15 +133,7 @@ func (r *registry) dropUncreated() {
 
 // inOrder returns the groups sorted by ID, so that results do not depend on map order.
 func (r *registry) inOrder() []*Group {
-	out := make([]*Group, 0, len(r.byID))
-	for _, g := range r.byID {
-		out = append(out, g)
-	}
-	slices.SortFunc(out, func(a, b *Group) int {
-		if a.id < b.id {
-			return -1
-		}
-		return 1
-	})
+	out := slices.AppendSeq(make([]*Group, 0, len(r.byID)), maps.Values(r.byID))
+	slices.SortFunc(out, func(a, b *Group) int { return cmp.Compare(a.id, b.id) })
 	return out
 }

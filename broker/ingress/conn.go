@@ -202,10 +202,7 @@ func (c *conn) goodbye(why *code.Error, deadline time.Time) {
 // connection.
 func (c *conn) finish(why *code.Error) {
 	c.mu.Lock()
-	lanes := make([]*session.Lane, 0, len(c.open))
-	for l := range c.open {
-		lanes = append(lanes, l)
-	}
+	lanes := slices.Collect(maps.Keys(c.open))
 	c.mu.Unlock()
 	done := make(chan struct{})
 	go func() {

@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -265,10 +266,7 @@ func (c *Core) ProducerLast(id uint64) (sequence, offset uint64, known bool) {
 
 // entries returns the table as control entries, sorted by ID.
 func (t *producers) entries() []batch.Entry {
-	ids := make([]uint64, 0, len(t.byID))
-	for id := range t.byID {
-		ids = append(ids, id)
-	}
+	ids := slices.AppendSeq(make([]uint64, 0, len(t.byID)), maps.Keys(t.byID))
 	slices.Sort(ids)
 	out := make([]batch.Entry, 0, len(ids))
 	for _, id := range ids {

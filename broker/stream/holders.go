@@ -4,6 +4,8 @@ package stream
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 
 	"margay.dev/wire"
@@ -101,11 +103,7 @@ func (x *Hold) pass() { <-x.mine.turn }
 func (x *Hold) release() {
 	x.of.mu.Lock()
 	defer x.of.mu.Unlock()
-	for shard, by := range x.mine.held {
-		if by == x {
-			delete(x.mine.held, shard)
-		}
-	}
+	maps.DeleteFunc(x.mine.held, func(_ uint32, by *Hold) bool { return by == x })
 	if x.mine.here--; x.mine.here == 0 {
 		delete(x.of.names, x.key)
 	}
@@ -124,9 +122,7 @@ func (h *Holders) End(log batch.LogID, name string, why *code.Error) {
 	h.mu.Lock()
 	var all []*Hold
 	if x := h.names[cursorName{log, name}]; x != nil {
-		for _, by := range x.held {
-			all = append(all, by)
-		}
+		all = slices.Collect(maps.Values(x.held))
 	}
 	h.mu.Unlock()
 	for _, by := range all {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"path"
+	"slices"
 
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
@@ -117,12 +118,8 @@ func read(fsys vfs.FS, name string) (*Index, Meta, error) {
 
 // useless reports whether err is caused by the file's contents rather than by an I/O error.
 func useless(err error) bool {
-	for _, known := range []error{ErrShort, ErrMagic, ErrNewer, ErrChecksum, ErrContent, ErrForeign} {
-		if errors.Is(err, known) {
-			return true
-		}
-	}
-	return false
+	causes := []error{ErrShort, ErrMagic, ErrNewer, ErrChecksum, ErrContent, ErrForeign}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 func removeIfThere(fsys vfs.FS, name string) error {

@@ -83,11 +83,7 @@ func (x *Index) DropRelocated(sequence uint64) {
 	r := &x.relocated
 	if sequence > r.start {
 		r.start = sequence
-		for at := range r.tombstones {
-			if at < sequence {
-				delete(r.tombstones, at)
-			}
-		}
+		maps.DeleteFunc(r.tombstones, func(at uint64, _ int64) bool { return at < sequence })
 	}
 	r.sweep()
 }

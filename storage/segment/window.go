@@ -103,9 +103,7 @@ func (f *FaultError) Unwrap() error { return f.Err }
 
 // IsFault reports whether err is damage, and returns it.
 func IsFault(err error) (*FaultError, bool) {
-	var f *FaultError
-	ok := errors.As(err, &f)
-	return f, ok
+	return errors.AsType[*FaultError](err)
 }
 
 // Positions in the batch header that are fixed in all format versions (docs/formats/batch.md).

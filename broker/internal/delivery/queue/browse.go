@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"margay.dev/broker/group"
@@ -311,12 +312,9 @@ func (b *browser) matches() bool {
 	if !b.f.HasHeader {
 		return true
 	}
-	for _, h := range b.rec.Headers {
-		if h.Key == b.f.Header && bytes.Equal(h.Value, b.f.HeaderValue) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(b.rec.Headers, func(h batch.Header) bool {
+		return h.Key == b.f.Header && bytes.Equal(h.Value, b.f.HeaderValue)
+	})
 }
 
 // log adds the matching records of the log.
