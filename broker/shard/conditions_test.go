@@ -343,18 +343,18 @@ func TestUnusedKeyIndexIsDropped(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.put("k", "v", 0)
 	l.flush()
-	idle := l.core.keys.idleAt()
+	idle := l.core.KeysIdleAt()
 	if idle == 0 {
 		t.Fatal("there is no key index")
 	}
 	l.now = idle - 10
 	l.step(shard.Tick{})
-	if l.core.keys.idleAt() == 0 {
+	if l.core.KeysIdleAt() == 0 {
 		t.Fatal("the key index was dropped early")
 	}
 	l.now = idle
 	l.step(shard.Tick{})
-	if l.core.keys.idleAt() != 0 {
+	if l.core.KeysIdleAt() != 0 {
 		t.Fatal("the idle key index was not dropped")
 	}
 	l.learned()

@@ -370,8 +370,10 @@ func (k *keys) dropIfIdle(now int64) {
 	}
 }
 
-// idleAt returns when an unused on-demand index is dropped (us), or 0 if there is none. The
+// KeysIdleAt returns when an unused on-demand index is dropped (us), or 0 if there is none. The
 // caller must step the core then, with any event.
+func (c *Core) KeysIdleAt() int64 { return c.keys.idleAt() }
+
 func (k *keys) idleAt() int64 {
 	if !k.ready() || k.cfg.KeepNewest {
 		return 0
