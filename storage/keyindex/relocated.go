@@ -2,6 +2,8 @@
 
 package keyindex
 
+import "maps"
+
 // Relocated locates a record that compaction has relocated.
 type Relocated struct {
 	Offset   uint64
