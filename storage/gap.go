@@ -83,8 +83,8 @@ func (l *Disk) Gaps() []Gap {
 	return slices.Clone(l.gaps)
 }
 
-// gapEndingAt returns the gap in front of the segment with this base.
-func gapEndingAt(gaps []Gap, base uint64) (Gap, bool) {
+// GapEndingAt returns the gap in front of the segment with this base.
+func GapEndingAt(gaps []Gap, base uint64) (Gap, bool) {
 	for _, g := range gaps {
 		if g.ToSequence == base {
 			return g, true

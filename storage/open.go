@@ -230,7 +230,7 @@ func (r *opening) newest() error {
 		r.file = nil
 		r.dropNewest()
 		floor = max(floor, base) // a segment's existence proves that all earlier ones were flushed
-		if g, ok := gapEndingAt(r.l.gaps, base); ok {
+		if g, ok := GapEndingAt(r.l.gaps, base); ok {
 			floor = g.FromSequence
 		}
 	}
@@ -264,7 +264,7 @@ func (r *opening) bounds() (floor, stop uint64, err error) {
 	for len(r.bases) > 0 && r.bases[len(r.bases)-1] >= stop {
 		r.dropNewest()
 	}
-	if g, ok := gapEndingAt(r.l.gaps, stop); ok {
+	if g, ok := GapEndingAt(r.l.gaps, stop); ok {
 		floor, stop = min(floor, g.FromSequence), 0
 	}
 	return floor, stop, nil
@@ -371,7 +371,7 @@ func (r *opening) corrupt(base uint64, v recovery.Verdict) error {
 // baseOffset returns the first offset of a segment whose first batch is unreadable, from the end of
 // the previous segment or gap. It returns 0 if that is unknown too.
 func (r *opening) baseOffset(base uint64) uint64 {
-	if g, ok := gapEndingAt(r.l.gaps, base); ok {
+	if g, ok := GapEndingAt(r.l.gaps, base); ok {
 		return g.ToOffset
 	}
 	i := slices.Index(r.bases, base)
@@ -405,7 +405,7 @@ func (r *opening) trailingGap() (Gap, bool) {
 func (r *opening) older() error {
 	next, nextOffset := r.scan.Summary.Base, r.scan.Summary.BaseOffset
 	for i := len(r.bases) - 2; i >= 0; i-- {
-		if g, ok := gapEndingAt(r.l.gaps, next); ok {
+		if g, ok := GapEndingAt(r.l.gaps, next); ok {
 			next, nextOffset = g.FromSequence, g.FromOffset
 		}
 		s, err := r.sealedSegment(r.bases[i], next, nextOffset)

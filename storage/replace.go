@@ -176,7 +176,7 @@ func (r *Replacement) findAnchor() error {
 		}
 		if r.limit == 0 {
 			r.limit = base
-			if g, ok := gapEndingAt(gaps, base); ok {
+			if g, ok := GapEndingAt(gaps, base); ok {
 				r.limit = g.FromSequence
 			}
 		}

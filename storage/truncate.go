@@ -73,7 +73,7 @@ func (l *Disk) truncateAll(segs []*seg) error {
 			FromSequence: first.Base, ToSequence: first.Base, FromOffset: first.BaseOffset, ToOffset: first.BaseOffset,
 			Reason: "the log was truncated to empty",
 		}
-		if _, ok := gapEndingAt(l.gaps, first.Base); !ok {
+		if _, ok := GapEndingAt(l.gaps, first.Base); !ok {
 			if err := WriteGaps(l.o.FS, l.o.Dir, append(slices.Clone(l.gaps), g)); err != nil {
 				return err
 			}

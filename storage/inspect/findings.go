@@ -327,14 +327,14 @@ func (s *findings) judge() {
 			if f.verdict.Action == recovery.Drop && !f.foreign {
 				f.incomplete = true
 				floor = max(floor, f.base)
-				if g, ok := s.gapBefore(f.base); ok {
+				if g, ok := storage.GapEndingAt(s.gaps, f.base); ok {
 					floor = g.FromSequence
 				}
 				continue
 			}
 			newest = false
 		} else {
-			if g, ok := s.gapBefore(next); ok {
+			if g, ok := storage.GapEndingAt(s.gaps, next); ok {
 				next, nextOffset, nextKnown = g.FromSequence, g.FromOffset, true
 			}
 			if !nextKnown {
@@ -376,15 +376,6 @@ func (s *findings) beforeGaps(base uint64) uint64 {
 		}
 	}
 	return base
-}
-
-func (s *findings) gapBefore(base uint64) (storage.Gap, bool) {
-	for _, g := range s.gaps {
-		if g.ToSequence == base {
-			return g, true
-		}
-	}
-	return storage.Gap{}, false
 }
 
 func (s *findings) report() *Report {
