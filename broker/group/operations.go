@@ -5,6 +5,7 @@ package group
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -204,16 +205,8 @@ func (g *Group) cancel(x *Command) (uint64, *code.Error) {
 	g.add(batch.Settled{Group: g.id, How: batch.SettledCancelled, Ranges: gone})
 	if g.work != nil {
 		g.work.backlog.later.drop(func(o uint64) bool {
-			_, found := slices.BinarySearchFunc(gone, o, func(r batch.OffsetRange, o uint64) int {
-				switch {
-				case r.To <= o:
-					return -1
-				case r.From > o:
-					return 1
-				}
-				return 0
-			})
-			return found
+			i := sort.Search(len(gone), func(i int) bool { return gone[i].To > o })
+			return i < len(gone) && gone[i].From <= o
 		})
 	}
 	return n, nil
