@@ -61,9 +61,6 @@ func (c *Config) internal() server.Config {
 			return frontend.Frontend(f), err
 		}
 	}
-	for _, open := range c.Listeners {
-		cfg.Listeners = append(cfg.Listeners, newFuncListener(open))
-	}
 	if c.Kafka != nil {
 		cfg.Listeners = append(cfg.Listeners, listeners.NewKafka(listeners.KafkaConfig(*c.Kafka), c.Cluster == nil))
 	}

@@ -93,10 +93,6 @@ type Config struct {
 
 	// Frontend, if set, is called once before a single node serves.
 	Frontend func(Backend) (Frontend, error)
-	// Listeners open further sources of client connections, such as another protocol's adapter.
-	// Each is called once before the node serves. The broker accepts from the result as from its
-	// own listeners, and the node closes it.
-	Listeners []func(context.Context, Host) (session.Listener, error)
 }
 
 // Sockets opens a node's listeners. Tests supply a simulated network. If it also has a method
