@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"margay.dev/wire/code"
 )
 
 // StartKind selects the field of a [Start] that applies.
@@ -83,4 +85,17 @@ func ParseTime(s string, local *time.Location) (t time.Time, zoneAssumed bool, e
 
 func allDigits(s string) bool {
 	return s != "" && strings.Trim(s, "0123456789") == ""
+}
+
+// maxClockSkew is how far a caller's clock may be ahead of a server's, if it sends the present time.
+const maxClockSkew = time.Minute
+
+// CheckPast refuses a time in the future as the position of a trim, a seek or a reset. Such a time is probably
+// in the wrong zone, and it would delete or skip every record.
+func CheckPast(position, now time.Time) error {
+	if ahead := position.Sub(now); ahead > maxClockSkew {
+		return code.New(code.BadRequest, "time %s is in the future by %v: check its zone, or use latest to cover all records",
+			position.UTC().Format(time.RFC3339), ahead.Round(time.Second))
+	}
+	return nil
 }

@@ -18,7 +18,7 @@ func selectionRules() []mutation {
 		},
 		{
 			name: "selection-time-may-be-in-the-future", why: "A time in the wrong zone would delete every record.",
-			file: "wire/control/past.go", old: "ahead > maxClockSkew {", new: "ahead > 24*time.Hour {",
+			file: "wire/control/start.go", old: "ahead > maxClockSkew {", new: "ahead > 24*time.Hour {",
 			caught: by("cluster/tests/streams", "TestTrim"),
 		},
 		{
