@@ -146,8 +146,7 @@ func (c *Client) Orphans(ctx context.Context) ([]Orphan, error) {
 
 // AttachOrphan adds an orphan to the catalog, so that its records are served again.
 func (c *Client) AttachOrphan(ctx context.Context, id string, a Attachment) (LogDocument, error) {
-	var d LogDocument
-	return d, c.do(ctx, http.MethodPost, "/v1/orphans/"+url.PathEscape(id)+"/attach", "", a, &d)
+	return fetch[LogDocument](ctx, c, http.MethodPost, "/v1/orphans/"+url.PathEscape(id)+"/attach", 0, a)
 }
 
 // DropOrphan permanently deletes an orphan's data.
@@ -236,8 +235,7 @@ func (c *Client) Moves(ctx context.Context) ([]MoveDocument, error) {
 
 // MoveShard starts a move.
 func (c *Client) MoveShard(ctx context.Context, tenant, namespace, name string, shard uint32, r MoveRequest) (MoveDocument, error) {
-	var d MoveDocument
-	return d, c.do(ctx, http.MethodPost, c.shardPath(tenant, namespace, name, shard)+"/move", "", r, &d)
+	return fetch[MoveDocument](ctx, c, http.MethodPost, c.shardPath(tenant, namespace, name, shard)+"/move", 0, r)
 }
 
 // CancelMove starts returning a shard to the replicas that it had before its move.
@@ -247,20 +245,17 @@ func (c *Client) CancelMove(ctx context.Context, tenant, namespace, name string,
 
 // PromoteShard describes a forced promotion, and applies it if r.Force is set.
 func (c *Client) PromoteShard(ctx context.Context, tenant, namespace, name string, shard uint32, r PromoteRequest) (Promotion, error) {
-	var p Promotion
-	return p, c.do(ctx, http.MethodPost, c.shardPath(tenant, namespace, name, shard)+"/promote", "", r, &p)
+	return fetch[Promotion](ctx, c, http.MethodPost, c.shardPath(tenant, namespace, name, shard)+"/promote", 0, r)
 }
 
 // DrainNode starts moving every copy off a broker.
 func (c *Client) DrainNode(ctx context.Context, node string) (Drain, error) {
-	var d Drain
-	return d, c.do(ctx, http.MethodPost, nodePath(node)+"/drain", "", nil, &d)
+	return fetch[Drain](ctx, c, http.MethodPost, nodePath(node)+"/drain", 0, nil)
 }
 
 // DrainProgress returns what remains on a broker.
 func (c *Client) DrainProgress(ctx context.Context, node string) (Drain, error) {
-	var d Drain
-	return d, c.do(ctx, http.MethodGet, nodePath(node)+"/drain", "", nil, &d)
+	return fetch[Drain](ctx, c, http.MethodGet, nodePath(node)+"/drain", 0, nil)
 }
 
 // CancelDrain lets a broker hold copies again.
@@ -334,9 +329,8 @@ type NodeKey struct {
 }
 
 // RetireNode is [Client.RemoveNode], and also reports what became of a joined node's API key.
-func (c *Client) RetireNode(ctx context.Context, node string) (r NodeRemoval, err error) {
-	err = c.do(ctx, http.MethodPost, nodePath(node)+"/retire", "", nil, &r)
-	return r, err
+func (c *Client) RetireNode(ctx context.Context, node string) (NodeRemoval, error) {
+	return fetch[NodeRemoval](ctx, c, http.MethodPost, nodePath(node)+"/retire", 0, nil)
 }
 
 // InvitationPrefix starts every invitation token, so that secret scanners can recognize one.
@@ -374,9 +368,7 @@ type Invitation struct {
 
 // Invite creates an invitation. A single node then becomes a cluster of one, and is briefly unavailable.
 func (c *Client) Invite(ctx context.Context, r InvitationRequest) (Invitation, error) {
-	var i Invitation
-	err := c.do(ctx, http.MethodPost, InvitationsPath, "", r, &i)
-	return i, err
+	return fetch[Invitation](ctx, c, http.MethodPost, InvitationsPath, 0, r)
 }
 
 // Invitations returns the invitations, oldest first and without their tokens.
@@ -417,21 +409,18 @@ type CAAuthority struct {
 }
 
 // CA returns the state of the CA of joined nodes.
-func (c *Client) CA(ctx context.Context) (s CAStatus, err error) {
-	err = c.do(ctx, http.MethodGet, CAPath, "", nil, &s)
-	return s, err
+func (c *Client) CA(ctx context.Context) (CAStatus, error) {
+	return fetch[CAStatus](ctx, c, http.MethodGet, CAPath, 0, nil)
 }
 
 // RotateCA makes joined nodes trust a new CA in addition to the current one, and replaces their signing
 // keys. The nodes complete that by themselves, and the phase is then [CAWaiting].
-func (c *Client) RotateCA(ctx context.Context) (s CAStatus, err error) {
-	err = c.do(ctx, http.MethodPost, CAPath+"/rotate", "", nil, &s)
-	return s, err
+func (c *Client) RotateCA(ctx context.Context) (CAStatus, error) {
+	return fetch[CAStatus](ctx, c, http.MethodPost, CAPath+"/rotate", 0, nil)
 }
 
 // FinishCARotation makes the nodes take certificates from the new CA, and then drop the old one. They
 // complete that by themselves, and the phase is then [CAStable].
-func (c *Client) FinishCARotation(ctx context.Context) (s CAStatus, err error) {
-	err = c.do(ctx, http.MethodPost, CAPath+"/finish", "", nil, &s)
-	return s, err
+func (c *Client) FinishCARotation(ctx context.Context) (CAStatus, error) {
+	return fetch[CAStatus](ctx, c, http.MethodPost, CAPath+"/finish", 0, nil)
 }

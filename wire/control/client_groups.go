@@ -139,7 +139,7 @@ func (g Groups) List(ctx context.Context) ([]GroupDocument, error) {
 
 // Create creates a group. If it exists and differs in a setting that is not zero in spec, the error is
 // code.Conflict.
-func (g Groups) Create(ctx context.Context, spec GroupSpec) (d GroupDocument, err error) {
+func (g Groups) Create(ctx context.Context, spec GroupSpec) (GroupDocument, error) {
 	// GroupSettings writes false, as a response must. In this request, that would be a demand.
 	body := struct {
 		GroupSpec
@@ -150,8 +150,7 @@ func (g Groups) Create(ctx context.Context, spec GroupSpec) (d GroupDocument, er
 			body.Settings[s.Name] = field.Interface()
 		}
 	}
-	err = g.client.do(asCommand(ctx), http.MethodPost, g.path, "", body, &d)
-	return d, err
+	return fetch[GroupDocument](asCommand(ctx), g.client, http.MethodPost, g.path, 0, body)
 }
 
 // Get returns a group with its consumers.

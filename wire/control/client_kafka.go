@@ -114,16 +114,14 @@ func (c *Client) KafkaGroupsOf(ctx context.Context, tenant, namespace, log strin
 }
 
 // KafkaGroup returns one Kafka group, or fails with code.NotFound.
-func (c *Client) KafkaGroup(ctx context.Context, tenant, namespace, group string) (g KafkaGroup, err error) {
-	err = c.do(ctx, http.MethodGet, kafkaGroupsPath(tenant, namespace)+pathLevel(group), "", nil, &g)
-	return g, err
+func (c *Client) KafkaGroup(ctx context.Context, tenant, namespace, group string) (KafkaGroup, error) {
+	return fetch[KafkaGroup](ctx, c, http.MethodGet, kafkaGroupsPath(tenant, namespace)+pathLevel(group), 0, nil)
 }
 
 // ResetKafkaGroup moves a group's offsets and returns the result. If the group has members, it fails
 // with code.Conflict.
-func (c *Client) ResetKafkaGroup(ctx context.Context, tenant, namespace, group string, r KafkaReset) (g KafkaGroup, err error) {
-	err = c.do(ctx, http.MethodPost, kafkaGroupsPath(tenant, namespace)+pathLevel(group)+"/reset", "", r, &g)
-	return g, err
+func (c *Client) ResetKafkaGroup(ctx context.Context, tenant, namespace, group string, r KafkaReset) (KafkaGroup, error) {
+	return fetch[KafkaGroup](ctx, c, http.MethodPost, kafkaGroupsPath(tenant, namespace)+pathLevel(group)+"/reset", 0, r)
 }
 
 // DeleteKafkaGroup deletes a group with its offsets. If the group has members, it fails with

@@ -35,8 +35,7 @@ type LogPage struct {
 
 // Create creates a log. If one exists with the name and the settings that spec gives, Create returns it.
 func (s Logs) Create(ctx context.Context, tenant, namespace string, spec LogSpec) (LogDocument, error) {
-	var d LogDocument
-	return d, s.client.do(ctx, http.MethodPost, s.all(tenant, namespace), "", spec, &d)
+	return fetch[LogDocument](ctx, s.client, http.MethodPost, s.all(tenant, namespace), 0, spec)
 }
 
 // Set creates a log, or replaces its settings. Omitted ones return to their defaults, except the shards,
@@ -67,8 +66,7 @@ func (s Logs) Set(ctx context.Context, tenant, namespace string, spec LogSpec) (
 
 // Get returns a log's settings.
 func (s Logs) Get(ctx context.Context, tenant, namespace, name string) (LogDocument, error) {
-	var d LogDocument
-	return d, s.client.do(ctx, http.MethodGet, s.one(tenant, namespace, name), "", nil, &d)
+	return fetch[LogDocument](ctx, s.client, http.MethodGet, s.one(tenant, namespace, name), 0, nil)
 }
 
 // List returns at most limit logs, starting at cursor. A limit of 0 selects the server's default,
@@ -85,8 +83,7 @@ func (s Logs) List(ctx context.Context, tenant, namespace, cursor string, limit 
 	if len(q) > 0 {
 		path += "?" + q.Encode()
 	}
-	var p LogPage
-	return p, s.client.do(ctx, http.MethodGet, path, "", nil, &p)
+	return fetch[LogPage](ctx, s.client, http.MethodGet, path, 0, nil)
 }
 
 // Update changes the settings in the patch. If version is nonzero and differs from the log's
@@ -213,17 +210,15 @@ func keyPlacementPath(tenant, namespace, log string) string {
 
 // KeyPlacement searches a log for misplaced keys. While the brokers are reading the log, it fails with
 // code.Opening, and a later call continues the search.
-func (c *Client) KeyPlacement(ctx context.Context, tenant, namespace, log string) (p KeyPlacement, err error) {
-	err = c.do(ctx, http.MethodGet, keyPlacementPath(tenant, namespace, log), "", nil, &p)
-	return p, err
+func (c *Client) KeyPlacement(ctx context.Context, tenant, namespace, log string) (KeyPlacement, error) {
+	return fetch[KeyPlacement](ctx, c, http.MethodGet, keyPlacementPath(tenant, namespace, log), 0, nil)
 }
 
 // SetKeyPlacement sets a log to [KeysHome] or [KeysScattered]. It searches like [Client.KeyPlacement].
 // If a Kafka producer is known to have misplaced keys, KeysHome fails with code.Conflict. After any
 // other error some shards may have changed, and the call should be repeated.
-func (c *Client) SetKeyPlacement(ctx context.Context, tenant, namespace, log, keys string) (p KeyPlacement, err error) {
-	err = c.do(ctx, http.MethodPut, keyPlacementPath(tenant, namespace, log), "", KeyPlacementChange{keys}, &p)
-	return p, err
+func (c *Client) SetKeyPlacement(ctx context.Context, tenant, namespace, log, keys string) (KeyPlacement, error) {
+	return fetch[KeyPlacement](ctx, c, http.MethodPut, keyPlacementPath(tenant, namespace, log), 0, KeyPlacementChange{keys})
 }
 
 // ReadOnlyPath is the path of the read-only mode.
@@ -392,8 +387,7 @@ type SchedulePage struct {
 
 // Schedules returns a page of the schedules that the caller may see in a namespace. An empty cursor selects
 // the first page.
-func (c *Client) Schedules(ctx context.Context, tenant, namespace, cursor string) (p SchedulePage, err error) {
+func (c *Client) Schedules(ctx context.Context, tenant, namespace, cursor string) (SchedulePage, error) {
 	path := "/v1/tenants/" + url.PathEscape(tenant) + "/namespaces/" + url.PathEscape(namespace) + "/schedules"
-	err = c.do(ctx, http.MethodGet, path+"?limit=1000&cursor="+url.QueryEscape(cursor), "", nil, &p)
-	return p, err
+	return fetch[SchedulePage](ctx, c, http.MethodGet, path+"?limit=1000&cursor="+url.QueryEscape(cursor), 0, nil)
 }

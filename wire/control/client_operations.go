@@ -63,14 +63,12 @@ const logLevelPath = "/v1/debug/log-level"
 
 // LogLevel returns the node's log level.
 func (c *Client) LogLevel(ctx context.Context) (LogLevelDocument, error) {
-	var d LogLevelDocument
-	return d, c.do(ctx, http.MethodGet, logLevelPath, "", nil, &d)
+	return fetch[LogLevelDocument](ctx, c, http.MethodGet, logLevelPath, 0, nil)
 }
 
 // SetLogLevel sets the node's log level until the next change, reload or restart.
 func (c *Client) SetLogLevel(ctx context.Context, level string) (LogLevelDocument, error) {
-	var d LogLevelDocument
-	return d, c.do(ctx, http.MethodPut, logLevelPath, "", LogLevelDocument{Level: level}, &d)
+	return fetch[LogLevelDocument](ctx, c, http.MethodPut, logLevelPath, 0, LogLevelDocument{Level: level})
 }
 
 // profilePath is where a node serves the profiles of Go's net/http/pprof.
@@ -177,9 +175,7 @@ type CatalogRow struct {
 
 // ExportCatalog returns the catalog at one version. The result contains secrets.
 func (c *Client) ExportCatalog(ctx context.Context) (CatalogExport, error) {
-	var e CatalogExport
-	err := c.do(ctx, http.MethodGet, CatalogPath, "", nil, &e)
-	return e, err
+	return fetch[CatalogExport](ctx, c, http.MethodGet, CatalogPath, 0, nil)
 }
 
 // CatalogHeadPath is the route of the [CatalogHead].

@@ -156,8 +156,7 @@ const StatusPath = "/v1/status"
 
 // Status returns the health of the node or cluster.
 func (c *Client) Status(ctx context.Context) (Status, error) {
-	var s Status
-	return s, c.do(ctx, http.MethodGet, StatusPath, "", nil, &s)
+	return fetch[Status](ctx, c, http.MethodGet, StatusPath, 0, nil)
 }
 
 // Traffic is the recent load of a node or cluster.

@@ -178,8 +178,7 @@ const signingKeysPath = "/v1/signing-keys"
 
 // SigningKeys returns the keys that verify tokens, oldest first.
 func (t Tenancy) SigningKeys(ctx context.Context) ([]SigningKey, error) {
-	out, err := fetch[Items[SigningKey]](ctx, t.client, http.MethodGet, signingKeysPath, 0, nil)
-	return out.Items, err
+	return list[SigningKey](ctx, t.client, signingKeysPath)
 }
 
 // RotateSigningKey creates the next signing key. Existing tokens stay valid.

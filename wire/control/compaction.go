@@ -145,9 +145,7 @@ type Kept struct {
 // Compact begins or continues the compaction of a cache or a queue, and returns its progress after at most a
 // few seconds.
 func (c *Client) Compact(ctx context.Context, tenant, namespace, name string, r CompactRequest) (Compaction, error) {
-	var progress Compaction
-	err := c.do(ctx, http.MethodPost, c.Logs("log").one(tenant, namespace, name)+"/compact", "", r, &progress)
-	return progress, err
+	return fetch[Compaction](ctx, c, http.MethodPost, c.Logs("log").one(tenant, namespace, name)+"/compact", 0, r)
 }
 
 // compactPause is the delay between the requests of [Client.CompactAndWait].
