@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
-
 	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/admission"
 	"margay.dev/kafka/internal/protocol"
@@ -286,12 +284,7 @@ func (c *credential) exchange(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	life := time.Until(t.ExpiresAt)
-	var claims jwt.RegisteredClaims // the control plane's clock may differ from the local one
-	if _, _, err := jwt.NewParser().ParseUnverified(t.Token, &claims); err == nil && claims.IssuedAt != nil {
-		life = t.ExpiresAt.Sub(claims.IssuedAt.Time)
-	}
-	c.latest = issuedToken{text: t.Token, renewAt: time.Now().Add(life * 2 / 3)}
+	c.latest = issuedToken{text: t.Token, renewAt: time.Now().Add(t.Lifetime() * 2 / 3)}
 	return nil
 }
 

@@ -153,7 +153,7 @@ func (c *Client) Exchange(ctx context.Context) (TokenResponse, error) {
 	}
 	c.learn(t)
 	c.learnCA(t)
-	c.cached.Store(&cachedToken{t, time.Now().Add(lifetime(t))})
+	c.cached.Store(&cachedToken{t, time.Now().Add(t.Lifetime())})
 	return t, nil
 }
 
@@ -163,8 +163,9 @@ type cachedToken struct {
 	deadline time.Time
 }
 
-// lifetime returns how long a token is valid from the moment it was issued.
-func lifetime(t TokenResponse) time.Duration {
+// Lifetime returns how long the token is valid from the moment it was issued. It prefers the token's own
+// time of issue, because the control plane's clock may differ from the local one.
+func (t TokenResponse) Lifetime() time.Duration {
 	var claims jwt.RegisteredClaims
 	if _, _, err := jwt.NewParser().ParseUnverified(t.Token, &claims); err != nil || claims.IssuedAt == nil {
 		return time.Until(t.ExpiresAt)
