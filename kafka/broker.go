@@ -6,6 +6,7 @@ import (
 	"context"
 	"net"
 
+	"margay.dev/kafka/internal/txnservice"
 	"margay.dev/router"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -70,28 +71,13 @@ type Groups interface {
 
 // TransactionBroker is the part of a [Broker] that stores transactions.
 type TransactionBroker interface {
-	// EnableTransactions asks the control plane to set [brokerapi.Snapshot.Transactions].
-	EnableTransactions(ctx context.Context) error
+	txnservice.Broker
+
 	// NextConnection returns a number above all earlier ones; see [margay.dev/wire.Publish.Connection].
 	NextConnection() uint64
 	// RelayToken returns the token with which another broker accepts Slot and ListenerCall frames from
 	// this one, or "" if there is none yet.
 	RelayToken(node string) string
-	// HandleListenerCalls sets the function that serves the bodies of ListenerCall frames.
-	HandleListenerCalls(handle func(ctx context.Context, request []byte) ([]byte, error))
 	// KafkaProducers returns the producers of a shard that the broker leads.
 	KafkaProducers(ctx context.Context, shard control.ShardRef) ([]control.KafkaProducer, error)
-	// UnfinishedTransactions returns the producers with an unfinished transaction in any such shard.
-	UnfinishedTransactions(ctx context.Context) []control.KafkaProducer
-	// StagingTransactions returns the open transactions that have staged records in such a shard, in the
-	// order of their last batches.
-	StagingTransactions(ctx context.Context, shard control.ShardRef) ([]control.KafkaProducer, error)
-	// OverrunTransactions returns the open transactions that keep too much of a log from being deleted.
-	OverrunTransactions(ctx context.Context) []control.KafkaProducer
-	// AwaitEnd returns an end offset that follows the transactions that the shard knows to be committed,
-	// and is inside no other. It waits until their records are readable.
-	AwaitEnd(ctx context.Context, shard control.ShardRef) (uint64, error)
-	// LeastEnd returns the shard's end offset plus its committed records that are not readable yet, or 0
-	// if that is unknown. It must not block.
-	LeastEnd(shard control.ShardRef) uint64
 }

@@ -50,7 +50,6 @@ const (
 	UnsupportedForMessageFormat        int16 = 43
 	PolicyViolation                    int16 = 44
 	OutOfOrderSequenceNumber           int16 = 45
-	DuplicateSequenceNumber            int16 = 46
 	InvalidProducerEpoch               int16 = 47
 	InvalidTxnState                    int16 = 48
 	InvalidProducerIDMapping           int16 = 49

@@ -149,12 +149,7 @@ func (h *Handler) OffsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) k
 		}
 		return out
 	}
-	seen := map[string]bool{}
-	groups := slices.DeleteFunc(r.Groups, func(g kmsg.OffsetFetchRequestGroup) bool {
-		repeated := seen[g.Group]
-		seen[g.Group] = true
-		return repeated
-	})
+	groups := protocol.DistinctBy(r.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group })
 	out.Groups = protocol.ForEachGroup(groups, func(g kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 		asked, result := map[string][]int32{}, kmsg.OffsetFetchResponseGroup{Group: g.Group}
 		for _, t := range g.Topics {

@@ -33,7 +33,7 @@ type Conn struct {
 
 // Open starts the protocol on a connection, and presents a token. If it fails, it closes the connection.
 func Open(ctx context.Context, conn session.Conn, client string, offered wire.Features, token string) (*Conn, error) {
-	n, err := Greet(ctx, conn, client, offered)
+	n, err := greet(ctx, conn, client, offered, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -45,13 +45,8 @@ func Open(ctx context.Context, conn session.Conn, client string, offered wire.Fe
 	return n, nil
 }
 
-// Greet is like [Open], but leaves it to the caller to authenticate.
-func Greet(ctx context.Context, conn session.Conn, client string, offered wire.Features) (*Conn, error) {
-	return greet(ctx, conn, client, offered, nil)
-}
-
-// GreetSuspendable is like [Greet] for a connection that outlives its token. The caller must resolve the
-// notices of s.
+// GreetSuspendable is like [Open] for a connection that outlives its token. The caller must authenticate,
+// and resolve the notices of s.
 func GreetSuspendable(ctx context.Context, conn session.Conn, client string, s *Suspension) (*Conn, error) {
 	return greet(ctx, conn, client, Features|wire.FeatureSuspension|wire.FeatureBatchConsumer, s)
 }

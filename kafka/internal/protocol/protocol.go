@@ -56,11 +56,14 @@ func OrNull(s string) *string {
 
 // Distinct removes repeats and keeps the order. A short request could otherwise ask for a large
 // result many times.
-func Distinct[T comparable](all []T) []T {
-	seen := map[T]bool{}
+func Distinct[T comparable](all []T) []T { return DistinctBy(all, func(v T) T { return v }) }
+
+// DistinctBy is like [Distinct], and keeps the first element with each key.
+func DistinctBy[T any, K comparable](all []T, key func(T) K) []T {
+	seen := map[K]bool{}
 	return slices.DeleteFunc(all, func(v T) bool {
-		repeated := seen[v]
-		seen[v] = true
+		repeated := seen[key(v)]
+		seen[key(v)] = true
 		return repeated
 	})
 }

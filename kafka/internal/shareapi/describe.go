@@ -99,12 +99,8 @@ func (h *Handler) DescribeShareGroupOffsets(ctx context.Context, r *kmsg.Describ
 	defer cancel()
 	l := h.newLeaders()
 	defer l.close()
-	seen := map[string]bool{}
-	groups := slices.DeleteFunc(r.Groups, func(g askedGroup) bool { // or a short request could have a huge response
-		repeated := seen[g.GroupID]
-		seen[g.GroupID] = true
-		return repeated
-	})
+	// With repeats, a short request could have a huge response.
+	groups := protocol.DistinctBy(r.Groups, func(g askedGroup) string { return g.GroupID })
 	out := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
 	out.Groups = protocol.ForEachGroup(groups, func(asked askedGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
 		described := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: asked.GroupID}

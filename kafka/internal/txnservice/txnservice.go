@@ -22,12 +22,23 @@ import (
 
 // Broker is the part of kafka.TransactionBroker that a [Service] uses.
 type Broker interface {
+	// EnableTransactions asks the control plane to set [brokerapi.Snapshot.Transactions].
 	EnableTransactions(ctx context.Context) error
+	// HandleListenerCalls sets the function that serves the bodies of ListenerCall frames.
 	HandleListenerCalls(handle func(ctx context.Context, request []byte) ([]byte, error))
+	// UnfinishedTransactions returns the producers with an unfinished transaction in any shard that the
+	// broker leads.
 	UnfinishedTransactions(ctx context.Context) []control.KafkaProducer
+	// StagingTransactions returns the open transactions that have staged records in such a shard, in the
+	// order of their last batches.
 	StagingTransactions(ctx context.Context, shard control.ShardRef) ([]control.KafkaProducer, error)
+	// OverrunTransactions returns the open transactions that keep too much of a log from being deleted.
 	OverrunTransactions(ctx context.Context) []control.KafkaProducer
+	// AwaitEnd returns an end offset that follows the transactions that the shard knows to be committed,
+	// and is inside no other. It waits until their records are readable.
 	AwaitEnd(ctx context.Context, shard control.ShardRef) (uint64, error)
+	// LeastEnd returns the shard's end offset plus its committed records that are not readable yet, or 0
+	// if that is unknown. It must not block.
 	LeastEnd(shard control.ShardRef) uint64
 }
 
