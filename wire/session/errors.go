@@ -135,3 +135,11 @@ func otherCode(err error) code.Code {
 func atLaneLimit(err error) error {
 	return fmt.Errorf("the connection has reached the server's limits.lanes_per_connection: %w", err)
 }
+
+func openError(err error) error {
+	e := code.From(convert("open lane", err))
+	if e.Class == code.ClassUnknown {
+		e.Class = code.ClassRefused // there is no lane, so nothing was applied on it
+	}
+	return e
+}

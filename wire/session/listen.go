@@ -6,8 +6,10 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 
 	"github.com/quic-go/quic-go"
@@ -225,10 +227,7 @@ func (l *quicListener) Close() error {
 	l.once.Do(func() {
 		l.mu.Lock()
 		l.closed = true
-		var conns []*quicConn
-		for c := range l.conns {
-			conns = append(conns, c)
-		}
+		conns := slices.Collect(maps.Keys(l.conns))
 		l.mu.Unlock()
 		l.closeErr = l.listener.Close()
 		var all sync.WaitGroup

@@ -187,11 +187,7 @@ func (c *memoryConn) admit(ctx context.Context, own, peer *memoryStream) error {
 		case <-k.done:
 			return c.Err()
 		case <-ctx.Done():
-			e := code.From(convert("open lane", atLaneLimit(ctx.Err())))
-			if e.Class == code.ClassUnknown {
-				e.Class = code.ClassRefused // there is no lane, so nothing was applied on it
-			}
-			return e
+			return openError(atLaneLimit(ctx.Err()))
 		}
 		if admitted := c.tryAdmit(own, peer); admitted {
 			wait.Signal(k.freed) // one signal may stand for several lanes

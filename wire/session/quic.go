@@ -94,11 +94,7 @@ func (c *quicConn) OpenLane(ctx context.Context) (*Lane, error) {
 		if inTime && c.Err() == nil { // only the lane limit makes opening block
 			err = atLaneLimit(err)
 		}
-		e := code.From(convert("open lane", err))
-		if e.Class == code.ClassUnknown {
-			e.Class = code.ClassRefused // there is no lane, so nothing was applied on it
-		}
-		return nil, e
+		return nil, openError(err)
 	}
 	return c.newLane(st), nil
 }

@@ -6,7 +6,9 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -206,14 +208,6 @@ func (c *tlsConn) notOpened(number uint64, err error) error {
 	return openError(err)
 }
 
-func openError(err error) error {
-	e := code.From(convert("open lane", err))
-	if e.Class == code.ClassUnknown {
-		e.Class = code.ClassRefused // there is no lane, so nothing was applied on it
-	}
-	return e
-}
-
 func (c *tlsConn) AcceptLane(ctx context.Context) (*Lane, error) {
 	for {
 		c.state.Lock()
@@ -289,10 +283,7 @@ func (c *tlsConn) finish(err error, word *message) {
 		return
 	}
 	c.err = err
-	lanes := make([]*tlsStream, 0, len(c.lanes))
-	for _, s := range c.lanes {
-		lanes = append(lanes, s)
-	}
+	lanes := slices.Collect(maps.Values(c.lanes))
 	c.arrived = nil
 	if word != nil {
 		if c.sending { // a peer that does not read may be blocking the write

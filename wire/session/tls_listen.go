@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"io"
+	"maps"
 	"net"
 	"net/netip"
 	"runtime"
@@ -106,10 +107,7 @@ func (l *tlsListener) Close() error {
 	l.once.Do(func() {
 		l.mu.Lock()
 		l.closed = true
-		var sessions []*tlsConn
-		for _, c := range l.sessions {
-			sessions = append(sessions, c)
-		}
+		sessions := slices.Collect(maps.Values(l.sessions))
 		for raw := range l.unknown {
 			defer raw.kill()
 		}
