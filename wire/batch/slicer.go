@@ -51,23 +51,11 @@ func (s *Slicer) AppendOffsets(dst []byte, offsets []uint64) ([]byte, error) {
 	return s.cut(dst, &picks{offsets: offsets, base: s.b.BaseOffset(), n: len(offsets)})
 }
 
-// AppendRange is like [Slicer.AppendOffsets] for the offsets in [from, to). It ignores the part of
-// the range that is outside the batch.
-func (s *Slicer) AppendRange(dst []byte, from, to uint64) ([]byte, error) {
-	base, next := s.b.BaseOffset(), s.b.NextOffset()
-	from, to = min(max(from, base), next), min(to, next)
-	if to <= from {
-		return dst, fault(opBuildSlice, posCount, ErrCount)
-	}
-	return s.cut(dst, &picks{first: int(from - base), n: int(to - from)})
-}
-
-// picks are indexes of records: a list of them, a list of offsets, or a range.
+// picks are indexes of records: a list of them, or a list of offsets.
 type picks struct {
 	indexes []int
 	offsets []uint64
 	base    uint64
-	first   int
 	n       int
 }
 
@@ -76,8 +64,6 @@ func (p *picks) at(i int) int {
 	switch {
 	case p.indexes != nil:
 		return p.indexes[i]
-	case p.offsets == nil:
-		return p.first + i
 	case p.offsets[i]-p.base > maxDecodeCount: // below the base, too: the difference wraps
 		return -1
 	}

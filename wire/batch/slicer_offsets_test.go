@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Slicing by offsets or by a range gives the same bytes as slicing by indexes, appended to dst.
+// Slicing by offsets gives the same bytes as slicing by indexes, appended to dst.
 func TestSlicesByOffset(t *testing.T) {
 	const n, base = 50, 100
 	for _, c := range []batch.Compression{batch.None, batch.Zstd} {
@@ -27,19 +27,6 @@ func TestSlicesByOffset(t *testing.T) {
 				keep    []int
 				offsets []uint64
 			)
-			from := rapid.Uint64Range(base, base+n-1).Draw(t, "from")
-			to := rapid.Uint64Range(from+1, base+n).Draw(t, "to")
-			for i := from; i < to; i++ {
-				keep = append(keep, int(i-base))
-			}
-			want, err := s.Slice(keep)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got, err := s.AppendRange([]byte("head"), from, to); err != nil || !bytes.Equal(got, append([]byte("head"), want...)) {
-				t.Fatalf("records [%d, %d): %x, want %x, %v", from, to, got, want, err)
-			}
-			keep = keep[:0]
 			for i := range n {
 				if rapid.Bool().Draw(t, "keep") {
 					keep, offsets = append(keep, i), append(offsets, base+uint64(i))
@@ -60,15 +47,6 @@ func TestSlicesByOffsetRefuseMissingOffsets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	whole := slice(t, b, 0, 1, 2)
-	if got, err := s.AppendRange(nil, 0, math.MaxUint64); err != nil || !bytes.Equal(got, whole) {
-		t.Errorf("a range around the batch: %x, %v", got, err)
-	}
-	for _, r := range [][2]uint64{{100, 100}, {103, 200}, {0, 100}, {102, 101}, {math.MaxUint64, 0}} {
-		if got, err := s.AppendRange([]byte("head"), r[0], r[1]); !errors.Is(err, batch.ErrCount) || string(got) != "head" {
-			t.Errorf("range %v: %q, %v", r, got, err)
-		}
-	}
 	for _, list := range [][]uint64{{99}, {103}, {100, 100}, {101, 100}, {0}, {math.MaxUint64}, {100, 100 + 1<<33}} {
 		if got, err := s.AppendOffsets([]byte("head"), list); !errors.Is(err, batch.ErrSlice) || string(got) != "head" {
 			t.Errorf("offsets %v: %q, %v", list, got, err)
@@ -88,9 +66,7 @@ func TestSlicingDoesNotAllocate(t *testing.T) {
 	var dst []byte
 	offsets := []uint64{100, 107, 108, 109, 900}
 	if n := testing.AllocsPerRun(100, func() {
-		if dst, err = s.AppendOffsets(dst[:0], offsets); err == nil {
-			dst, err = s.AppendRange(dst, 200, 264)
-		}
+		dst, err = s.AppendOffsets(dst[:0], offsets)
 	}); n != 0 || err != nil {
 		t.Errorf("slicing allocates %v times, error %v", n, err)
 	}
