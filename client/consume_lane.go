@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/prefetch"
 	"margay.dev/client/internal/routing"
@@ -119,21 +118,9 @@ func (l *consumeLane) consume(shards []*consumeShard) (responded bool, _ error) 
 	l.concurrency = g.buffer.Concurrency()
 	req.Concurrency = uint32(l.concurrency)
 	g.mu.Unlock()
-	if err := l.lane.SendFrame(prefetch.CorrConsume, req); err != nil {
-		return false, unavailable("consume", err)
-	}
-	h, body, err := frames.Read(l.lane, nil)
-	switch {
-	case err != nil:
-		return false, unavailable("consume", err)
-	case h.Type == wire.TypeError:
-		return true, frames.Error(body)
-	case h.Type != wire.TypeConsumed:
-		return false, frames.Unexpected(h, "consume")
-	}
 	var ok wire.Consumed
-	if err := wire.ParseFrame(h, &ok, body); err != nil {
-		return false, err
+	if refused, err := l.request("consume", prefetch.CorrConsume, req, &ok); err != nil {
+		return refused, err
 	}
 	return false, l.place(req.Shards, &ok)
 }

@@ -7,8 +7,10 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/routing"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
 )
@@ -68,6 +70,24 @@ func (l *leaderLane) handshake(ctx context.Context, exchange func() error) error
 		l.close()
 	}
 	return orNil(l.classify(err))
+}
+
+// request sends the first frame of the lane, and reads its response. op names the operation in errors.
+// refused is true if the broker has responded with an Error frame.
+func (l *leaderLane) request(op string, corr uint64, request, response wire.Frame) (refused bool, _ error) {
+	if err := l.lane.SendFrame(corr, request); err != nil {
+		return false, unavailable(op, err)
+	}
+	h, body, err := frames.Read(l.lane, nil)
+	switch {
+	case err != nil:
+		return false, unavailable(op, err)
+	case h.Type == wire.TypeError:
+		return true, frames.Error(body)
+	case h.Type != response.Type():
+		return false, frames.Unexpected(h, op)
+	}
+	return false, wire.ParseFrame(h, response, body)
 }
 
 // classify returns the error to act on. It also follows a redirect or renews a rejected token.

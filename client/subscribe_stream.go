@@ -109,7 +109,6 @@ func (s *subscribeLeg) enqueue(e entry, ok bool) {
 }
 
 func (s *subscribeLeg) subscribe(st *subscribeStream) error {
-	lane := st.lane
 	req := &wire.Subscribe{
 		Log: s.log, Policy: s.cfg.policy, QueueRecords: s.cfg.queueRecords, QueueBytes: s.cfg.queueBytes, UntilMark: s.cfg.untilMark,
 		Filters: s.cfg.filters, Durable: s.cfg.durable,
@@ -129,22 +128,10 @@ func (s *subscribeLeg) subscribe(st *subscribeStream) error {
 	// Other subscriptions await no response, so the transport's flow control suffices for them.
 	if s.cfg.durable != "" {
 		req.HasCredit = true
-		st.credit, req.Credit = newLaneCredit(lane, s.inbox)
-	}
-	if err := lane.SendFrame(corrSubscribe, req); err != nil {
-		return unavailable("subscribe", err)
-	}
-	h, body, err := frames.Read(lane, nil)
-	switch {
-	case err != nil:
-		return unavailable("subscribe", err)
-	case h.Type == wire.TypeError:
-		return frames.Error(body)
-	case h.Type != wire.TypeSubscribed:
-		return frames.Unexpected(h, "subscribe")
+		st.credit, req.Credit = newLaneCredit(st.lane, s.inbox)
 	}
 	var ok wire.Subscribed
-	if err := wire.ParseFrame(h, &ok, body); err != nil {
+	if _, err := st.request("subscribe", corrSubscribe, req, &ok); err != nil {
 		return err
 	}
 	if opens && ok.Durable && len(ok.Shards) > 0 {
