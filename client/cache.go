@@ -5,6 +5,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"time"
 
@@ -292,16 +293,11 @@ func (e *Entry) Int64() (int64, error) {
 // fill sets e from a wire entry, without copying the value.
 func (e *Entry) fill(key string, w *wire.Entry) *Error {
 	*e = Entry{
-		Key: key, Value: w.Value, Version: w.Version(), Generation: w.Generation,
-	}
-	if w.AppendTime != 0 { // absent with KeysOnly
-		e.AppendTime = time.UnixMicro(w.AppendTime)
+		Key: key, Value: w.Value, Version: w.Version(), Generation: w.Generation, Expires: timeOrZero(w.Expires),
+		AppendTime: timeOrZero(w.AppendTime), // absent with KeysOnly
 	}
 	if w.Kind == wire.EntryValue && e.Value == nil {
 		e.Value = []byte{}
-	}
-	if w.Expires != 0 {
-		e.Expires = time.UnixMicro(w.Expires)
 	}
 	if len(w.Headers) == 0 {
 		return nil
@@ -321,6 +317,14 @@ func (e *Entry) fill(key string, w *wire.Entry) *Error {
 }
 
 var errNoSum = errors.New("the increment was applied earlier, and its sum is no longer known: do not repeat it")
+
+// sumLost returns the error for an increment that is stored, but whose sum the broker has not returned. It
+// rejects a [Handler]'s message, because the retries would outlast the dedup window, and then add again.
+func sumLost(key []byte) *Error {
+	err := code.New(code.Conflict, "%w", RejectMessage(errNoSum)).WithClass(Unknown)
+	err.Message = fmt.Sprintf("add to key %.100q: %v", key, errNoSum)
+	return err
+}
 
 // Add atomically adds delta, which may be negative, to the number stored at key, and returns the
 // sum and its version. A missing key counts as 0. A retried increment counts once. If the value is

@@ -242,7 +242,7 @@ func (grp *getGroup) send(l *requestLane) {
 	grp.g.mu.Unlock()
 	grp.timer.Reset(DefaultRequestTimeout)
 	ask := &wire.Get{Log: grp.g.r.info.Log, Shard: grp.g.shard, Stale: grp.g.stale, Keys: grp.keys[len(grp.entries):]}
-	if err := l.post(ask, grp); err != nil {
+	if _, err := l.send(ask, grp); err != nil {
 		grp.finish(code.From(err))
 	}
 }

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"sync"
@@ -168,12 +169,7 @@ func together(n int, f func(i int) *Error) *Error {
 		wg.Go(func() { errs[i] = f(i) })
 	}
 	wg.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(errs...)
 }
 
 // lister merges the pages of several shards in the order of keys.

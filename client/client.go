@@ -353,21 +353,13 @@ func (c *Client) Close() {
 func (c *Client) livePublishers() []*Publisher {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ps := make([]*Publisher, 0, len(c.publishers))
-	for p := range c.publishers {
-		ps = append(ps, p)
-	}
-	return ps
+	return slices.Collect(maps.Keys(c.publishers))
 }
 
 func (c *Client) liveSubscriptions() []*Subscription {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ss := make([]*Subscription, 0, len(c.subscriptions))
-	for s := range c.subscriptions {
-		ss = append(ss, s)
-	}
-	return ss
+	return slices.Collect(maps.Keys(c.subscriptions))
 }
 
 func (c *Client) liveWatchLanes() []*watchLane {

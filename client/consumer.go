@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -236,9 +237,7 @@ func (g *Consumer) Flush(ctx context.Context) error {
 		case <-ctx.Done():
 			return g.explain(ended(ctx, Unknown, "flush the settlements of %s", g.q.name))
 		}
-		if e := f.First(); first == nil && e != nil {
-			first = e
-		}
+		first = cmp.Or(first, f.First())
 	}
 	return orNil(first.InLog(g.q.name))
 }

@@ -120,10 +120,7 @@ func (g *Group) Info(ctx context.Context, opts ...InfoOption) (*GroupInfo, error
 // Groups returns the settings and counts of all groups, sorted by name.
 func (q *Queue) Groups(ctx context.Context, opts ...InfoOption) ([]*GroupInfo, error) {
 	all, err := q.infos(ctx, "", true, opts)
-	if err != nil {
-		return nil, err
-	}
-	return all, nil
+	return all, orNil(err)
 }
 
 // infos describes one group or all. If partial is set, [WithPartialReads] applies.

@@ -5,6 +5,7 @@ package client
 import (
 	"context"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -163,21 +164,19 @@ func (g *Group) runOnMessages(ctx context.Context, f *wire.GroupCommand, ids []M
 	}
 	counts := make([]uint64, len(order))
 	err := changeShards(order, func(i int) *Error {
-		rest := offsets[order[i]]
-		for len(rest) > 0 {
+		for chunk := range slices.Chunk(offsets[order[i]], wire.MaxCommandOffsets) {
 			c, err := g.begin(ctx, f.Op, order[i:i+1])
 			if err != nil {
 				return err
 			}
 			own := *f
-			own.Offsets = rest[:min(len(rest), wire.MaxCommandOffsets)]
+			own.Offsets = chunk
 			done, err := c.ask(order[i], &own)
 			c.cancel()
 			if err != nil {
 				return err
 			}
 			counts[i] += done.Count
-			rest = rest[len(own.Offsets):]
 		}
 		return nil
 	})

@@ -114,9 +114,7 @@ func (l *LastRecord) build(rec *Record, info *wire.LogInfo) error {
 	} else {
 		l.request.Shard = uint32(l.c.rng.IntN(len(info.Shards)))
 	}
-	for l.request.ID == 0 {
-		l.request.ID = l.c.rng.Uint64()
-	}
+	l.request.ID = l.c.rng.Uint64() // never zero
 	b := batch.NewBuilder(l.c.limits())
 	if err := b.Add(rec.encode(time.Now())); err != nil {
 		return refusal(err)

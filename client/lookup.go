@@ -99,10 +99,7 @@ func (c *Client) Offsets(ctx context.Context, name string) ([]Offsets, error) {
 		if err := c.caller.call(ctx, &wire.Offsets{Log: i.Log, Shard: shard}, &ok); err != nil {
 			return err.InLog(name)
 		}
-		all[s] = Offsets{Shard: shard, Generation: ok.Generation, Earliest: ok.Earliest, Latest: ok.Latest}
-		if ok.AppendTime != 0 {
-			all[s].AppendTime = time.UnixMicro(ok.AppendTime)
-		}
+		all[s] = Offsets{Shard: shard, Generation: ok.Generation, Earliest: ok.Earliest, Latest: ok.Latest, AppendTime: timeOrZero(ok.AppendTime)}
 		return nil
 	})
 	if err != nil {

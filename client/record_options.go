@@ -112,8 +112,7 @@ func Priority(p int) RecordOption {
 			o.problem = code.New(code.BadRequest, "publish record: priority %d: want 0 to %d", p, batch.MaxPriority)
 			return
 		}
-		u := uint8(p)
-		o.givenPriority = &u
+		o.givenPriority = new(uint8(p))
 	})
 }
 

@@ -383,14 +383,8 @@ func (l *requestLane) ask(ctx context.Context, request wire.Frame, isRetry bool)
 	}
 }
 
-// post sends a request without blocking. Its response goes to w exactly once, unless post fails or
-// the request is forgotten.
-func (l *requestLane) post(request wire.Frame, w waiter) error {
-	_, err := l.send(request, w)
-	return err
-}
-
-// send is post, and also returns the request's correlation id.
+// send sends a request without blocking, and returns its correlation id. Its response goes to w exactly
+// once, unless send fails or the request is forgotten.
 func (l *requestLane) send(request wire.Frame, w waiter) (uint64, error) {
 	l.mu.Lock()
 	if l.err != nil {

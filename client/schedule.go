@@ -98,19 +98,13 @@ type ScheduleInfo struct {
 func scheduleInfoOf(x *wire.ScheduleInfo) ScheduleInfo {
 	s := &x.Settings
 	headers, _ := batch.ParseHeaders(s.Headers, nil) // the broker has checked them
-	info := ScheduleInfo{
+	return ScheduleInfo{
 		Name: x.Name, Paused: x.Paused, Ticks: x.Ticks, Problem: x.Problem, Withheld: x.Withheld,
+		Next: timeOrZero(x.Next), Last: timeOrZero(x.Last),
 		Config: ScheduleConfig{
 			Cron: s.Cron, Zone: s.Zone, Every: micros(s.Every), Value: s.Value, Headers: headers, TTL: micros(s.TTL), Priority: s.Priority,
 		},
 	}
-	if x.Next != 0 {
-		info.Next = time.UnixMicro(x.Next)
-	}
-	if x.Last != 0 {
-		info.Last = time.UnixMicro(x.Last)
-	}
-	return info
 }
 
 // ScheduleResult is a schedule's state after a change.

@@ -275,9 +275,7 @@ func (s *subscribeConfig) chosen(shards int) []uint32 {
 	case s.offsets != nil:
 		out = slices.Collect(maps.Keys(s.offsets))
 	default:
-		for i := range shards {
-			out = append(out, uint32(i))
-		}
+		out = firstShards(shards)
 	}
 	slices.Sort(out)
 	return out

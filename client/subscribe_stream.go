@@ -352,12 +352,8 @@ func (s *Subscription) explainOutOfRange(sh *shardState, refusal *Error) *Error 
 
 // passesDeleted reports whether the subscription continues with a [Gap] after records that were deleted.
 func (s *Subscription) passesDeleted() bool {
-	switch {
-	case s.cfg.skipLost:
-		return true
-	default: // caches and queues delete records in normal use, and also report gaps that may hide nothing
-		return isCacheOrQueue(s.keep)
-	}
+	// Caches and queues delete records in normal use, and also report gaps that may hide nothing.
+	return s.cfg.skipLost || isCacheOrQueue(s.keep)
 }
 
 func isCacheOrQueue(keep wire.Keep) bool {
@@ -368,20 +364,15 @@ func isCacheOrQueue(keep wire.Keep) bool {
 func (s *subscribeLeg) receiveEnd(e *wire.End) error {
 	if e.Code != 0 {
 		err := endedByBroker(e.Code, "subscription of "+s.name+": "+e.Message)
+		if e.Code != code.Cut || len(e.Resume) == 0 {
+			return err
+		}
 		for _, r := range e.Resume {
-			if e.Shard != wire.AllShards && r.Shard != e.Shard {
-				continue
-			}
-			if e.Code == code.Cut {
-				if sh := s.shard(r.Shard); sh != nil {
-					s.enqueue(sh.cut(r.Offset, r.Generation))
-				}
+			if sh := s.shard(r.Shard); sh != nil && (e.Shard == wire.AllShards || r.Shard == e.Shard) {
+				s.enqueue(sh.cut(r.Offset, r.Generation))
 			}
 		}
-		if e.Code == code.Cut && len(e.Resume) > 0 {
-			return code.New(code.Unavailable, "%s", err.Message) // retry from the rewound position
-		}
-		return err
+		return code.New(code.Unavailable, "%s", err.Message) // retry from the rewound position
 	}
 	for _, sh := range s.shards {
 		if e.Shard == wire.AllShards || e.Shard == sh.id {

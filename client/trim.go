@@ -73,9 +73,7 @@ func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]T
 	}
 	shards := before.shards
 	if len(shards) == 0 {
-		for s := range info.Shards {
-			shards = append(shards, uint32(s))
-		}
+		shards = firstShards(len(info.Shards))
 	}
 	starts, errs := make([]wire.Trimmed, len(shards)), make([]*Error, len(shards))
 	err = changeShards(shards, func(i int) *Error {
