@@ -12,9 +12,11 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"io"
+	"iter"
 	"maps"
 	"math/big"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -284,11 +286,7 @@ func (b *Broker) Script(change func(s *Script)) {
 	change(&b.script)
 }
 
-func (b *Broker) current() Script {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.script
-}
+func (b *Broker) current() Script { return locked(b, &b.script) }
 
 // AddLog creates a stream, replacing one of the same name.
 func (b *Broker) AddLog(name string, shards int) *Log { return b.add(name, shards, wire.KeepAll) }
@@ -353,60 +351,56 @@ func (b *Broker) Values(l *Log, shard int) []string {
 	return out
 }
 
-func values(bt batch.Batch) []string {
-	var out []string
-	r := bt.Records()
-	for {
-		var rec batch.Record
-		ok, err := r.Next(&rec)
-		if err != nil || !ok {
-			return out
-		}
+func values(bt batch.Batch) (out []string) {
+	for _, rec := range records(bt) {
 		out = append(out, string(rec.Value))
+	}
+	return out
+}
+
+// records yields the readable records of a batch with their offsets. It reuses one Record.
+func records(bt batch.Batch) iter.Seq2[uint64, *batch.Record] {
+	return func(yield func(uint64, *batch.Record) bool) {
+		var rec batch.Record
+		for r := bt.Records(); ; {
+			if more, err := r.Next(&rec); err != nil || !more || !yield(r.Offset(), &rec) {
+				return
+			}
+		}
 	}
 }
 
-// Publishes returns every publish that arrived.
-func (b *Broker) Publishes() []Publish {
+// locked reads a field of b under its lock.
+func locked[T any](b *Broker, field *T) T {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return append([]Publish(nil), b.seen...)
+	return *field
 }
+
+// recorded copies a list of b under its lock.
+func recorded[T any](b *Broker, list *[]T) []T {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Clone(*list)
+}
+
+// Publishes returns every publish that arrived.
+func (b *Broker) Publishes() []Publish { return recorded(b, &b.seen) }
 
 // Tokens returns every token that clients presented.
-func (b *Broker) Tokens() []string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return append([]string(nil), b.auths...)
-}
+func (b *Broker) Tokens() []string { return recorded(b, &b.auths) }
 
 // Subscribes returns every subscription request.
-func (b *Broker) Subscribes() []wire.Subscribe {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return append([]wire.Subscribe(nil), b.starts...)
-}
+func (b *Broker) Subscribes() []wire.Subscribe { return recorded(b, &b.starts) }
 
 // Connections returns how many connections were ever authenticated.
-func (b *Broker) Connections() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.opened
-}
+func (b *Broker) Connections() int { return locked(b, &b.opened) }
 
 // Lanes returns how many lanes were ever accepted, except control lanes.
-func (b *Broker) Lanes() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.accepted
-}
+func (b *Broker) Lanes() int { return locked(b, &b.accepted) }
 
 // LastAsker returns the connection of the last lookup.
-func (b *Broker) LastAsker() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.asker
-}
+func (b *Broker) LastAsker() string { return locked(b, &b.asker) }
 
 // KillConnections ends every connection.
 func (b *Broker) KillConnections() {

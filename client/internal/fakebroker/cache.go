@@ -11,7 +11,6 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/session"
 )
 
 // values returns the current entry of each key.
@@ -19,13 +18,8 @@ func (s *Shard) values() map[string]wire.Entry {
 	out := map[string]wire.Entry{}
 	now := time.Now().UnixMicro()
 	for _, bt := range s.Batches {
-		r := bt.Records()
-		var rec batch.Record
-		for {
-			if ok, err := r.Next(&rec); err != nil || !ok {
-				break
-			}
-			e := entryOf(bt, r.Offset(), &rec)
+		for offset, rec := range records(bt) {
+			e := entryOf(bt, offset, rec)
 			if e.Kind != wire.EntryValue || (e.Expires != 0 && e.Expires <= now) {
 				delete(out, string(rec.Key))
 				continue
@@ -52,41 +46,6 @@ func entryOf(bt batch.Batch, offset uint64, rec *batch.Record) wire.Entry {
 		e.Kind = wire.EntryDeleted
 	}
 	return e
-}
-
-// ask serves cache requests other than watches. ok is false for other frames.
-func (b *Broker) ask(lane *session.Lane, h wire.Header, body []byte) (ok bool) {
-	var response wire.Frame
-	var err error
-	switch h.Type {
-	case wire.TypeGet:
-		var f wire.Get
-		if err = f.Parse(body); err == nil {
-			response, err = b.get(&f)
-		}
-	case wire.TypeGetNewest:
-		var f wire.GetNewest
-		if err = f.Parse(body); err == nil {
-			response = b.current().Newest(&f)
-		}
-	case wire.TypeList:
-		var f wire.List
-		if err = f.Parse(body); err == nil {
-			response = b.list(&f)
-		}
-	case wire.TypeCount:
-		var f wire.Count
-		if err = f.Parse(body); err == nil {
-			response = b.count(&f)
-		}
-	default:
-		return false
-	}
-	if err != nil {
-		response = wire.NewError(err)
-	}
-	_ = lane.SendFrame(h.Corr, response)
-	return true
 }
 
 func (b *Broker) get(f *wire.Get) (*wire.Got, error) {
@@ -126,10 +85,7 @@ func (b *Broker) list(f *wire.List) *wire.Listed {
 	s := b.byID[f.Log].Shards[f.Shard]
 	now := s.values()
 	ok := &wire.Listed{Shard: f.Shard, Generation: s.Generation, AsOf: s.next}
-	limit := int(f.Limit)
-	if most := b.script.MaxEntries; most > 0 {
-		limit = most
-	}
+	limit := b.page(int(f.Limit))
 	for _, key := range slices.Sorted(maps.Keys(now)) {
 		e := now[key]
 		if !f.Filter.Matches(e.Key) || (f.HasAfter && key <= f.After) {
@@ -161,11 +117,7 @@ func (b *Broker) count(f *wire.Count) *wire.Counted {
 }
 
 // Gets returns how many keys each Get had.
-func (b *Broker) Gets() []int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.gets)
-}
+func (b *Broker) Gets() []int { return recorded(b, &b.gets) }
 
 // derive computes the derived records, and returns them in a new batch with the same producer id
 // and sequence.

@@ -350,22 +350,10 @@ func (b *Broker) EndShard(shard uint32, c code.Code) {
 }
 
 // Consumes returns every consume request.
-func (b *Broker) Consumes() []wire.Consume {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.consumes)
-}
+func (b *Broker) Consumes() []wire.Consume { return recorded(b, &b.consumes) }
 
 // Settles returns every settlement that arrived.
-func (b *Broker) Settles() []wire.Settle {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.settles)
-}
+func (b *Broker) Settles() []wire.Settle { return recorded(b, &b.settles) }
 
 // Flows returns every Flow frame that arrived.
-func (b *Broker) Flows() []wire.Flow {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.flows)
-}
+func (b *Broker) Flows() []wire.Flow { return recorded(b, &b.flows) }

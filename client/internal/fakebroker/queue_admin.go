@@ -10,38 +10,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/session"
 )
-
-// askQueue serves group requests. ok is false for other frames.
-func (b *Broker) askQueue(lane *session.Lane, h wire.Header, body []byte) (ok bool) {
-	var response wire.Frame
-	var err error
-	switch h.Type {
-	case wire.TypeGroupCommand:
-		var f wire.GroupCommand
-		if err = wire.ParseFrame(h, &f, body); err == nil {
-			response, err = b.command(&f)
-		}
-	case wire.TypeGroupQuery:
-		var f wire.GroupQuery
-		if err = wire.ParseFrame(h, &f, body); err == nil {
-			response, err = b.query(&f)
-		}
-	case wire.TypeBrowse:
-		var f wire.Browse
-		if err = wire.ParseFrame(h, &f, body); err == nil {
-			response = b.browse(&f)
-		}
-	default:
-		return false
-	}
-	if err != nil {
-		response = wire.NewError(err)
-	}
-	_ = lane.SendFrame(h.Corr, response)
-	return true
-}
 
 func (b *Broker) command(f *wire.GroupCommand) (*wire.GroupDone, error) {
 	b.mu.Lock()
@@ -200,13 +169,7 @@ func (b *Broker) browse(f *wire.Browse) *wire.Browsed {
 		gs = g.Shards[f.Shard]
 	}
 	for _, bt := range s.Batches {
-		r := bt.Records()
-		var rec batch.Record
-		for {
-			if more, err := r.Next(&rec); err != nil || !more {
-				break
-			}
-			o := r.Offset()
+		for o, rec := range records(bt) {
 			m := wire.BrowsedMessage{
 				Offset: o, State: wire.MessageRecord, AppendTime: bt.AppendTime(), Generation: bt.Generation(), Priority: rec.Priority,
 				Key: rec.Key, Value: rec.Value, Headers: batch.AppendHeaders(nil, rec.Headers),
@@ -249,8 +212,4 @@ func (gs *GroupShard) state(o uint64) wire.MessageState {
 }
 
 // Commands returns every command that arrived.
-func (b *Broker) Commands() []wire.GroupCommand {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.commands)
-}
+func (b *Broker) Commands() []wire.GroupCommand { return recorded(b, &b.commands) }

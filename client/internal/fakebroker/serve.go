@@ -115,8 +115,6 @@ func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
 			return
 		}
 		switch h.Type {
-		case wire.TypeLookup:
-			b.lookup(c, lane, h.Corr, body)
 		case wire.TypeOffsets:
 			b.offsets(lane, h.Corr, body)
 		case wire.TypeHoleList:
@@ -146,21 +144,69 @@ func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
 			b.consume(r, lane, h, body)
 			return
 		default:
-			_ = b.ask(lane, h, body) || b.askQueue(lane, h, body)
+			b.ask(c, lane, h, body)
 		}
 	}
 }
 
-func (b *Broker) lookup(c session.Conn, lane *session.Lane, corr uint64, body []byte) {
-	var f wire.Lookup
-	if err := f.Parse(body); err != nil {
-		_ = lane.SendFrame(corr, wire.NewError(err))
+// ask serves a lookup, or a request about a cache or a group. It ignores other frames.
+func (b *Broker) ask(c session.Conn, lane *session.Lane, h wire.Header, body []byte) {
+	var response wire.Frame
+	var err error
+	switch h.Type {
+	case wire.TypeLookup:
+		var f wire.Lookup
+		if err = f.Parse(body); err == nil {
+			response, err = b.lookup(c, &f)
+		}
+	case wire.TypeGet:
+		var f wire.Get
+		if err = f.Parse(body); err == nil {
+			response, err = b.get(&f)
+		}
+	case wire.TypeGetNewest:
+		var f wire.GetNewest
+		if err = f.Parse(body); err == nil {
+			response = b.current().Newest(&f)
+		}
+	case wire.TypeList:
+		var f wire.List
+		if err = f.Parse(body); err == nil {
+			response = b.list(&f)
+		}
+	case wire.TypeCount:
+		var f wire.Count
+		if err = f.Parse(body); err == nil {
+			response = b.count(&f)
+		}
+	case wire.TypeGroupCommand:
+		var f wire.GroupCommand
+		if err = wire.ParseFrame(h, &f, body); err == nil {
+			response, err = b.command(&f)
+		}
+	case wire.TypeGroupQuery:
+		var f wire.GroupQuery
+		if err = wire.ParseFrame(h, &f, body); err == nil {
+			response, err = b.query(&f)
+		}
+	case wire.TypeBrowse:
+		var f wire.Browse
+		if err = wire.ParseFrame(h, &f, body); err == nil {
+			response = b.browse(&f)
+		}
+	default:
 		return
 	}
+	if err != nil {
+		response = wire.NewError(err)
+	}
+	_ = lane.SendFrame(h.Corr, response)
+}
+
+func (b *Broker) lookup(c session.Conn, f *wire.Lookup) (*wire.LogInfo, error) {
 	if hook := b.current().Lookup; hook != nil {
 		if err := hook(f.Name); err != nil {
-			_ = lane.SendFrame(corr, wire.NewError(err))
-			return
+			return nil, err
 		}
 	}
 	b.mu.Lock()
@@ -168,12 +214,11 @@ func (b *Broker) lookup(c session.Conn, lane *session.Lane, corr uint64, body []
 	b.asker = c.RemoteAddr().String()
 	b.mu.Unlock()
 	if l == nil {
-		_ = lane.SendFrame(corr, wire.NewError(code.New(code.NotFound, "no log %s", f.Name)))
-		return
+		return nil, code.New(code.NotFound, "no log %s", f.Name)
 	}
 	info := &wire.LogInfo{Log: l.ID, Name: l.Name, Ack: wire.AckQuorum, MinAck: wire.AckNone, Keep: l.keep, DefaultTTL: b.current().DefaultTTL}
 	info.Shards = b.routes(l)
-	_ = lane.SendFrame(corr, info)
+	return info, nil
 }
 
 func (b *Broker) offsets(lane *session.Lane, corr uint64, body []byte) {
@@ -387,15 +432,20 @@ func (b *Broker) apply(f *wire.Publish, bt batch.Batch) (*wire.Published, error)
 		p.last, p.stored[seq], p.sums[seq] = seq, bt, sums
 	}
 	if reached == 0 {
-		bt.Assign(batch.Assigned{
-			Sequence: uint64(len(s.Batches)), BaseOffset: s.next, Generation: s.Generation, AppendTime: time.Now().UnixMicro(),
-		})
-		s.Batches = append(s.Batches, bt)
-		s.next = bt.NextOffset()
+		s.store(bt)
 		b.changed.Broadcast()
 	}
 	return &wire.Published{
 		BaseOffset: bt.BaseOffset(), Generation: bt.Generation(), AppendTime: bt.AppendTime(), Count: uint32(bt.Count()),
 		Replicas: 1, Reached: reached | wire.ReachedFlushed | wire.ReachedCommitted, Sums: sums,
 	}, nil
+}
+
+// store assigns the next offsets to bt in place, and appends it.
+func (s *Shard) store(bt batch.Batch) {
+	bt.Assign(batch.Assigned{
+		Sequence: uint64(len(s.Batches)), BaseOffset: s.next, Generation: s.Generation, AppendTime: time.Now().UnixMicro(),
+	})
+	s.Batches = append(s.Batches, bt)
+	s.next = bt.NextOffset()
 }

@@ -131,7 +131,7 @@ func (k *consumer) settleOne(gs *GroupShard, f *wire.Settle, r *wire.SettleRun, 
 		gs.again = slices.DeleteFunc(gs.again, func(o uint64) bool { return o == offset })
 	}
 	switch r.Op {
-	case wire.SettleAck, wire.SettleReply:
+	case wire.SettleAck, wire.SettleReply, wire.SettleErrorReply:
 		gs.Settled[offset] = true
 	case wire.SettleReject:
 		gs.Dead[offset] = r.Reason
@@ -153,8 +153,6 @@ func (k *consumer) settleOne(gs *GroupShard, f *wire.Settle, r *wire.SettleRun, 
 	case wire.SettlePostpone:
 		gs.due[offset] = time.Now().Add(time.Duration(r.AfterUs) * time.Microsecond)
 		gs.again = append(gs.again, offset)
-	case wire.SettleErrorReply:
-		gs.Settled[offset] = true
 	}
 	return true
 }

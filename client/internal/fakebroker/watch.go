@@ -3,7 +3,6 @@
 package fakebroker
 
 import (
-	"slices"
 	"sort"
 	"time"
 
@@ -90,14 +89,9 @@ func (w *watcher) begin(f *wire.Watch) {
 		return
 	}
 	for _, bt := range s.Batches {
-		r := bt.Records()
-		var rec batch.Record
-		for {
-			if more, err := r.Next(&rec); err != nil || !more {
-				break
-			}
-			if r.Offset() >= f.Offset && f.Filter.Matches(rec.Key) {
-				w.out = wire.AppendFrame(w.out, 0, &wire.WatchEntries{Shard: f.Shard, ID: f.ID, Entries: []wire.Entry{entryOf(bt, r.Offset(), &rec)}})
+		for offset, rec := range records(bt) {
+			if offset >= f.Offset && f.Filter.Matches(rec.Key) {
+				w.out = wire.AppendFrame(w.out, 0, &wire.WatchEntries{Shard: f.Shard, ID: f.ID, Entries: []wire.Entry{entryOf(bt, offset, rec)}})
 			}
 		}
 	}
@@ -122,26 +116,18 @@ func (w *watcher) collect(b *Broker) {
 }
 
 func (w *watcher) wants(shard uint32, bt batch.Batch) bool {
-	r := bt.Records()
-	var rec batch.Record
-	for {
-		if more, err := r.Next(&rec); err != nil || !more {
-			return false
-		}
+	for _, rec := range records(bt) {
 		for _, f := range w.watches {
 			if f.Shard == shard && f.Filter.Matches(rec.Key) {
 				return true
 			}
 		}
 	}
+	return false
 }
 
 // Watches returns every watch request.
-func (b *Broker) Watches() []wire.Watch {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.watches)
-}
+func (b *Broker) Watches() []wire.Watch { return recorded(b, &b.watches) }
 
 // Expire appends expiry tombstones for the keys.
 func (b *Broker) Expire(l *Log, shard int, keys ...string) {
@@ -150,15 +136,7 @@ func (b *Broker) Expire(l *Log, shard int, keys ...string) {
 	for _, k := range keys {
 		raw = append(raw, []byte(k))
 	}
-	b.Change(func() {
-		s := l.Shards[shard]
-		bt := batch.BuildExpired(raw, time.Now().UnixMicro())
-		bt.Assign(batch.Assigned{
-			Sequence: uint64(len(s.Batches)), BaseOffset: s.next, Generation: s.Generation, AppendTime: time.Now().UnixMicro(),
-		})
-		s.Batches = append(s.Batches, bt)
-		s.next = bt.NextOffset()
-	})
+	b.Change(func() { l.Shards[shard].store(batch.BuildExpired(raw, time.Now().UnixMicro())) })
 }
 
 // Reclaim makes resuming below an offset fail, as after compaction.
