@@ -199,8 +199,8 @@ func clientRules() []mutation {
 			name: "pass-deleted-records-by-default",
 			why:  "R2: a reader that does not look for gaps would take a part of the records for all of them.",
 			file: "client/subscribe_stream.go",
-			old:  "	case s.cfg.skipLost:\n",
-			new:  "	case true:\n",
+			old:  "return s.cfg.skipLost ||",
+			new:  "return true ||",
 
 			caught: by("cluster/tests/streams", "TestSubscriptionEndsIfItsNextRecordsAreDeleted"),
 		},
@@ -208,8 +208,8 @@ func clientRules() []mutation {
 			name: "pass-deleted-records-if-durable",
 			why:  "R2: a durable reader that does not look for gaps would lose records in silence.",
 			file: "client/subscribe_stream.go",
-			old:  "	case s.cfg.skipLost:\n",
-			new:  "	case s.cfg.skipLost || s.cfg.durable != \"\":\n",
+			old:  "return s.cfg.skipLost ||",
+			new:  "return s.cfg.skipLost || s.cfg.durable != \"\" ||",
 
 			caught: by("cluster/tests/streams", "TestOvertakenDurableReaderFails"),
 		},
