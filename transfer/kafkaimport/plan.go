@@ -100,5 +100,6 @@ func (im *Importer) plan(ctx context.Context, p pair, shape Shape) (Planned, err
 		plan.Action, plan.Replicas = "continue", p.copy.Replicas
 	}
 	plan.Partitions = p.source.Partitions()
-	return plan, im.measure(ctx, p, copied, compressesAll(configs), &plan)
+	err := im.measure(ctx, p, copied, compressesAll(configs), &plan)
+	return plan, err
 }
