@@ -53,8 +53,11 @@ func (s kv) Getter(ctx context.Context, i int, done load.Done) (load.Getter, err
 		if err != nil {
 			return err
 		}
-		if len(r.Kvs) != 1 || len(r.Kvs[0].Value) != s.spec.Size {
-			return load.ValueError(key, len(r.Kvs), s.spec.Size)
+		if len(r.Kvs) == 0 {
+			return load.ValueError(key, 0, s.spec.Size)
+		}
+		if size := len(r.Kvs[0].Value); size != s.spec.Size {
+			return load.ValueError(key, size, s.spec.Size)
 		}
 		return nil
 	}), nil
