@@ -18,7 +18,7 @@ const repeatWithin = 10 * time.Second
 var errOversized = code.New(code.TooLarge, "the response exceeds the lane's limit")
 
 // setResponseLimit serves a ResponseLimit.
-func (l *lane) setResponseLimit(_ context.Context, corr uint64, f *wire.ResponseLimit) error {
+func (l *lane) setResponseLimit(_ context.Context, _ uint64, f *wire.ResponseLimit) error {
 	if f.Bytes == 0 {
 		f = nil
 	}

@@ -83,7 +83,7 @@ func TestInterruptedSubReportsTheGapsThatNoRecordHasFollowed(t *testing.T) {
 	h.serve()
 	h.ok("stream", "create", "orders", "--shards", "2")
 	h.ok("sub", "orders", "--durable", "reader", "--end")
-	for _, key := range strings.Fields("a b c d e f") {
+	for key := range strings.FieldsSeq("a b c d e f") {
 		h.ok("pub", "orders", "lost", "--key", key)
 	}
 	h.ok("trim", "orders", "--before", "latest", "--yes")
