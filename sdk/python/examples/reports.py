@@ -11,7 +11,7 @@ jobs, results = client.queue("reports"), client.cache("report-results")
 
 # Every instance declares these at its start. With the same settings, nothing changes.
 jobs.create()
-jobs.create_group("writers", max_attempts=5)
+jobs.create_group("writers", max_attempts=3)
 jobs.create_schedule("nightly", {"topic": "sales"}, cron="0 3 * * *", zone="Europe/Berlin")
 results.create(ttl="2d")
 

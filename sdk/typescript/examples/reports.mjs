@@ -11,7 +11,7 @@ const results = client.cache("report-results");
 
 // Every instance declares these at its start. With the same settings, nothing changes.
 await jobs.create();
-await jobs.createGroup("writers", { maxAttempts: 5 });
+await jobs.createGroup("writers", { maxAttempts: 3 });
 await jobs.createSchedule(
   "nightly",
   { topic: "sales" },
