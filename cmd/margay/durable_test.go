@@ -88,9 +88,11 @@ func TestInterruptedSubReportsTheGapsThatNoRecordHasFollowed(t *testing.T) {
 	}
 	h.ok("trim", "orders", "--before", "latest", "--yes")
 	p := h.start("sub", "orders", "--durable", "reader", "--skip-lost")
-	p.await(p.err, "resuming")
-	h.ok("pub", "orders", "later")
-	p.await(p.out, "later")
+	// One shard gets both records. The second is published after the broker has started to serve the other shard too.
+	for _, value := range []string{"first", "second"} {
+		h.ok("pub", "orders", value, "--key", "a")
+		p.await(p.out, value)
+	}
 	p.signal(os.Interrupt)
 	p.exit(patience)
 	if got := p.err.String(); !strings.Contains(got, "gap: shard 0") || !strings.Contains(got, "gap: shard 1") {
