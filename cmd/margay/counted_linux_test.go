@@ -59,6 +59,31 @@ func TestConsumerThatCreatesTheFirstGroupGetsTheMessagesPushedDuringItsQuestion(
 	}
 }
 
+func TestCountedOffsetsDoNotApplyToAQueueThatWasCreatedAgain(t *testing.T) {
+	t.Parallel()
+	for command, create := range map[string][]string{
+		"group create q g --from latest": {"queue create q"},
+		"group seek q g latest":          {"queue create q", "group create q g"},
+	} {
+		h := servedHome(t, append(create, "push q counted")...)
+		p := h.onTerminal(command)
+		p.await(p.err, "[y/N]")
+		h.ok("queue", "delete", "q", "--yes")
+		for _, line := range create {
+			h.ok(strings.Fields(line)...)
+		}
+		h.ok("push", "q", "new")
+		p.say("y\n")
+		if got := p.exit(patience); got != 4 || !strings.Contains(p.err.String(), "created again") {
+			t.Errorf("%s: exit %d, want a refusal: %s", command, got, p.err)
+			continue // the group may have no message to wait for
+		}
+		if got := h.ok("consume", "q", "--group", "g", "--count", "1", "-o", "raw"); got != "new\n" {
+			t.Errorf("%s: the group gets %q, want the new message", command, got)
+		}
+	}
+}
+
 func TestTimeInTheFutureDeletesAndSkipsNothing(t *testing.T) {
 	t.Parallel()
 	n := newStockedNode(t)

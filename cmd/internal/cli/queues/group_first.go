@@ -14,6 +14,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire"
 	"margay.dev/wire/control"
 )
@@ -30,21 +31,44 @@ func (a *app) consentToStart(cmd *cobra.Command, q *queued, cfg *client.GroupCon
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout)
 	defer cancel()
+	info, err := q.c.Info(ctx, q.full)
+	if err != nil {
+		return q.about(err)
+	}
+	if info.Keep != wire.KeepUnsettled { // the log keeps what a group skips
+		return nil
+	}
 	loss, ends, err := q.lossOfFirstGroup(ctx, from)
 	if err != nil {
 		return q.about(err)
 	}
 	cfg.From = from.asCounted(ends)
-	return a.WithConsent(cmd, loss, func() error { return nil })
+	return a.consentToSkip(cmd, q, info, loss)
+}
+
+// consentToSkip asks for consent to a loss in the log that counted describes. It fails if another log has taken that
+// name meanwhile, because the counted offsets would skip other messages there.
+func (a *app) consentToSkip(cmd *cobra.Command, q *queued, counted *client.Info, loss string) error {
+	return a.WithConsent(cmd, loss, func() error {
+		ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout)
+		defer cancel()
+		current, err := q.c.Info(ctx, q.full)
+		if err != nil {
+			return q.about(err)
+		}
+		if current.ID != counted.ID {
+			return &exit.Error{
+				Err:  fmt.Errorf("%s was deleted and created again after its messages were counted", q.name),
+				Code: exit.Refused, Data: "nothing was changed", Do: "run the command again",
+			}
+		}
+		return nil
+	})
 }
 
 // lossOfFirstGroup describes the messages before a place that no permanent group has yet, or returns "". It also
 // returns the offset up to which it has counted them in each shard.
 func (q *queued) lossOfFirstGroup(ctx context.Context, from *groupPlace) (loss string, ends map[uint32]uint64, _ error) {
-	info, err := q.c.Info(ctx, q.full)
-	if err != nil || info.Keep != wire.KeepUnsettled {
-		return "", nil, err
-	}
 	groups, err := q.Groups(ctx)
 	if err != nil || slices.ContainsFunc(groups, func(g *client.GroupInfo) bool { return g.Config.DeleteAfter <= 0 }) {
 		return "", nil, err

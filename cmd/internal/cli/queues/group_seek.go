@@ -46,7 +46,10 @@ Without --yes, latest means the end at which the messages were counted, so later
 					return err
 				}
 				loss, ends := a.lossOfSeek(cmd, g, &to)
-				return a.WithConsent(cmd, loss, func() error { return a.seek(cmd.Context(), q, g, &to, ends) })
+				if err := a.consentToSkip(cmd, q, info, loss); err != nil {
+					return err
+				}
+				return a.seek(cmd.Context(), q, g, &to, ends)
 			})
 		},
 	}
