@@ -106,7 +106,7 @@ func (f *HelloOk) fields(c *codec) *codec {
 // sends no request whose feature the broker did not advertise.
 type Features uint64
 
-// A new feature may take bit 12, 14, 16, 18 to 21, 29, 40, 41, 43, 45, 52, 54, 58, 62 or 63. The other
+// A new feature may take bit 14, 16, 18 to 21, 29, 40, 41, 43, 45, 52, 54, 58, 62 or 63. The other
 // unnamed bits become free when version 1 is deleted, because release 0.14 offers and accepts them.
 const (
 	// FeatureRouting: the client sends each request to the shard's leader, so the broker forwards none. Only the
@@ -114,6 +114,8 @@ const (
 	FeatureRouting Features = 1 << 9
 	// FeatureGroupChanges: the broker may send GroupChanged, and Messages with FlagOffer.
 	FeatureGroupChanges Features = 1 << 11
+	// FeatureIndependent: [Publish.Independent], and batches with several dedup ids. It needs format version 10.
+	FeatureIndependent Features = 1 << 12
 	// FeatureKafkaProducers: FlagEpoch of Publish, FlagEarliest of Published, and keys and headers that
 	// are as large as their record may be.
 	FeatureKafkaProducers Features = 1 << 22

@@ -296,8 +296,12 @@ const (
 	FlagState uint8 = 1 << 0
 	// FlagSums of Published: the derived counters' new values follow the fixed part.
 	FlagSums uint8 = 1 << 0
-	// FlagEarliest of Published: the shard's earliest offset ends the body.
+	// FlagEarliest of Published: the shard's earliest offset follows the sums.
 	FlagEarliest uint8 = 1 << 1
+	// FlagLosers of Published: the records that were not stored follow the earliest offset.
+	FlagLosers uint8 = 1 << 2
+	// FlagRefusal of Published: the body of an Error ends the body.
+	FlagRefusal uint8 = 1 << 3
 	// FlagKeys of LogInfo: the log's key settings follow the list. It is always set.
 	FlagKeys uint8 = 1 << 0
 	// FlagPartitioner of LogInfo: the log's partitioner follows the key settings.
@@ -366,7 +370,7 @@ func (t Type) flags() uint8 {
 	case TypeWatched:
 		return FlagState
 	case TypePublished:
-		return FlagSums | FlagEarliest
+		return FlagSums | FlagEarliest | FlagLosers | FlagRefusal
 	case TypeLogInfo:
 		return FlagKeys | FlagPartitioner | FlagFirstShards
 	case TypeNewest:

@@ -19,10 +19,14 @@ type Publish struct {
 	// Passable lets the shard store the batch's successors if this batch is a duplicate by its dedup id, or
 	// fails a condition. It shares a byte with Ack.
 	Passable bool
+	// Independent makes the leader decide each record by itself, and store the winners; see [Published.Losers].
+	// The batch has at most [batch.MaxIndependent] records. It shares a byte with Ack, and requires
+	// [FeatureIndependent].
+	Independent bool
 	// TimeoutMs is how long the client waits for the response; 0 for as long as the broker allows.
 	TimeoutMs uint32
-	// Conditions must all hold, or none of the batch is stored. They are in ascending record order.
-	// Flag FlagConditions.
+	// Conditions must all hold, or none of the batch is stored, unless Independent is set. They are in
+	// ascending record order. Flag FlagConditions.
 	Conditions []Condition
 	// Derives lists the records that the leader computes from the log and the batch, in ascending
 	// order. Flag FlagDerive.
@@ -60,9 +64,10 @@ type Condition struct {
 }
 
 const (
-	conditionSize = 4 + 8
-	epochSize     = 8 + 2
-	passableBit   = 1 << 2 // in the byte of the ack level, because Publish has no free flag
+	conditionSize  = 4 + 8
+	epochSize      = 8 + 2
+	passableBit    = 1 << 2 // in the byte of the ack level, because Publish has no free flag
+	independentBit = 1 << 3 // in the same byte
 )
 
 // PublishHead is the size of the body before the batch when it has no flags; see Head.
@@ -154,6 +159,9 @@ func (f *Publish) appendFields(dst []byte) []byte {
 	if f.Passable {
 		ack |= passableBit
 	}
+	if f.Independent {
+		ack |= independentBit
+	}
 	dst = append(dst, ack)
 	dst = binary.LittleEndian.AppendUint32(dst, f.TimeoutMs)
 	if len(f.Conditions) > 0 {
@@ -204,8 +212,9 @@ func (f *Publish) parseFrom(c *cursor, flags uint8) error {
 	f.Log = c.logID()
 	f.Shard = c.u32()
 	f.Previous = c.u64()
-	ack := c.enum(uint8(AckQuorum) | passableBit)
-	f.Ack, f.Passable = Ack(ack&^passableBit), ack&passableBit != 0
+	ack := c.enum(uint8(AckQuorum) | passableBit | independentBit)
+	f.Ack = Ack(ack &^ (passableBit | independentBit))
+	f.Passable, f.Independent = ack&passableBit != 0, ack&independentBit != 0
 	f.TimeoutMs = c.u32()
 	f.Conditions = f.Conditions[:0]
 	if flags&FlagConditions != 0 {

@@ -39,6 +39,14 @@ type Published struct {
 	// FlagEarliest.
 	HasEarliest bool
 	Earliest    uint64
+	// Losers lists the records of a [Publish.Independent] batch that were not stored, in ascending order. The
+	// other fields describe the winners, which have consecutive offsets. If there are none, Count is 0. Flag
+	// FlagLosers.
+	Losers []Loser
+	// Refusal, unless nil, is the error that a batch without a winner gets as a whole. It ends or defers the batch
+	// exactly like an [Error] frame, and applies to each record that Losers does not list. Flag FlagRefusal,
+	// which requires FlagLosers.
+	Refusal *Error
 }
 
 // Type returns TypePublished.
@@ -52,6 +60,12 @@ func (f *Published) Flags() (flags uint8) {
 	if f.HasEarliest {
 		flags |= FlagEarliest
 	}
+	if len(f.Losers) > 0 {
+		flags |= FlagLosers
+	}
+	if f.Refusal != nil {
+		flags |= FlagRefusal
+	}
 	return flags
 }
 
@@ -63,6 +77,12 @@ func (f *Published) Size() int {
 	}
 	if f.HasEarliest {
 		n += 8
+	}
+	if len(f.Losers) > 0 {
+		n += 4 + loserSize*len(f.Losers)
+	}
+	if f.Refusal != nil {
+		n += f.Refusal.Size()
 	}
 	return n
 }
@@ -82,6 +102,12 @@ func (f *Published) Append(dst []byte) []byte {
 	}
 	if f.HasEarliest {
 		dst = binary.LittleEndian.AppendUint64(dst, f.Earliest)
+	}
+	if len(f.Losers) > 0 {
+		dst = appendLosers(dst, f.Losers)
+	}
+	if f.Refusal != nil {
+		dst = f.Refusal.Append(dst)
 	}
 	return dst
 }
@@ -113,7 +139,22 @@ func (f *Published) ParseFlags(flags uint8, body []byte) error {
 	if f.HasEarliest {
 		f.Earliest = c.u64()
 	}
-	return c.done()
+	f.Losers, f.Refusal = f.Losers[:0], nil
+	if flags&FlagLosers != 0 {
+		f.Losers = c.losers(f.Losers)
+	}
+	if flags&FlagRefusal == 0 {
+		return c.done()
+	}
+	if len(f.Losers) == 0 || f.Count != 0 {
+		c.fail(ErrValue)
+	}
+	refusal := c.rest()
+	if err := c.done(); err != nil {
+		return err
+	}
+	f.Refusal = &Error{}
+	return f.Refusal.Parse(refusal)
 }
 
 // Waiting reports that a [Publish] has reached its shard and has no result yet. So have the lane's earlier

@@ -23,7 +23,10 @@ type Builder struct {
 	count      int
 	first      int64
 
-	scheduled, dedup bool // whether to set AttrScheduled and AttrDedup
+	scheduled bool  // a record has a delay, a TTL or a priority
+	dedup     bool  // a record has a dedup id
+	sharesIDs bool  // see [Builder.ShareIDs]
+	fates     Fates // set by [Builder.Winners]
 }
 
 // NewBuilder returns a builder that enforces the same limits as a broker configured with lim.
@@ -47,6 +50,7 @@ func (b *Builder) Reset() {
 func (b *Builder) Clear() {
 	b.meta, b.body, b.packed, b.settlement = b.meta[:0], b.body[:0], b.packed[:0], b.settlement[:0]
 	b.count, b.first, b.scheduled, b.dedup = 0, 0, false, false
+	b.sharesIDs, b.fates = false, ""
 }
 
 func reuse(p []byte) []byte {
@@ -60,8 +64,8 @@ func reuse(p []byte) []byte {
 // if the record would fit an empty batch, and [ErrTooLarge] if it fits none. For an invalid record,
 // it returns [ErrSchedule], [ErrTimestamp], [ErrDedup] or [ErrPriority].
 //
-// A record with a dedup id must be alone in its batch. Adding it after another record, or another
-// record after it, returns ErrFull.
+// A record with a dedup id must be alone in its batch, unless [Builder.ShareIDs] was called. Adding it
+// after another record, or another record after it, returns ErrFull.
 func (b *Builder) Add(r Record) error {
 	if b.addSimple(&r) {
 		return nil
@@ -88,7 +92,7 @@ func (b *Builder) addAny(r *Record) error {
 		return fmt.Errorf("add record: timestamp %d is too far from the batch's first timestamp %d: %w", r.Timestamp, first, ErrTimestamp)
 	}
 	dedup := hasDedupID(r.Headers)
-	if b.count >= b.lim.Records || b.dedup || (dedup && b.count > 0) {
+	if b.count >= b.lim.Records || !b.fitsID(dedup) {
 		return ErrFull
 	}
 	before := len(b.meta)
@@ -107,7 +111,7 @@ func (b *Builder) addAny(r *Record) error {
 	b.body = append(b.body, r.Value...)
 	b.first = first
 	b.scheduled = b.scheduled || delay|ttl|uint64(r.Priority) != 0
-	b.dedup = dedup
+	b.dedup = b.dedup || dedup
 	b.count++
 	return nil
 }
@@ -198,15 +202,20 @@ func (b *Builder) BuildTo(buf []byte, producerID, producerSeq uint64, compressio
 		attributes |= AttrScheduled
 	}
 	if b.dedup {
-		attributes |= AttrDedup
+		attributes |= idAttribute(b.count)
 	}
-	if len(b.settlement) > 0 {
+	prefix := b.settlement
+	switch {
+	case len(b.settlement) > 0:
 		attributes |= AttrSettlement
+	case b.fates != "":
+		attributes |= AttrLosers
+		prefix = appendString(nil, string(b.fates))
 	}
-	out := layOut(buf, b.settlement, b.meta, body)
+	out := layOut(buf, prefix, b.meta, body)
 	out.seal(produced{
 		attributes: attributes, count: b.count, producerID: producerID, producerSeq: producerSeq,
-		firstTime: b.first, plainSize: len(b.body), metaSize: len(b.settlement) + len(b.meta),
+		firstTime: b.first, plainSize: len(b.body), metaSize: len(prefix) + len(b.meta),
 	})
 	return out, nil
 }
@@ -227,11 +236,11 @@ func pack(scratch *[]byte, body []byte, compression Compression) ([]byte, Attr, 
 	return nil, 0, fmt.Errorf("build batch: unknown compression type %d: %w", compression, ErrAttributes)
 }
 
-// layOut writes an empty header followed by settlement, meta and body.
-func layOut(buf, settlement, meta, body []byte) Batch {
-	out := resize(buf, HeaderSize+len(settlement)+len(meta)+len(body))
+// layOut writes an empty header followed by the settlement or the fates, the meta and the body.
+func layOut(buf, prefix, meta, body []byte) Batch {
+	out := resize(buf, HeaderSize+len(prefix)+len(meta)+len(body))
 	clear(out[:HeaderSize])
-	at := HeaderSize + copy(out[HeaderSize:], settlement)
+	at := HeaderSize + copy(out[HeaderSize:], prefix)
 	at += copy(out[at:], meta)
 	copy(out[at:], body)
 	return out

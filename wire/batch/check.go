@@ -124,9 +124,9 @@ func (b Batch) checkHeader() (int, error) {
 	switch {
 	case attr&(AttrCheckpoint|AttrCheckpointStart) != 0:
 		return posAttributes, ErrAttributes
-	case attr&AttrDedup != 0 && (count != 1 || b.Compressed()):
+	case b.HasIDs() && (attr&(AttrDedup|AttrIDs) != idAttribute(int(count)) || count > MaxIndependent || b.Compressed()):
 		return posAttributes, ErrDedup
-	case attr&AttrDedup != 0 && b.HasSettlement():
+	case b.HasSettlement() && (b.HasIDs() || b.HasLosers()):
 		return posAttributes, ErrSettlement
 	}
 	if attr&(AttrCarried|AttrExpired) != 0 {
@@ -141,6 +141,13 @@ func (b Batch) checkHeader() (int, error) {
 		left, pos, err := b.checkSettlement()
 		if err != nil {
 			return pos, err
+		}
+		meta = uint64(left)
+	}
+	if b.HasLosers() {
+		left, err := b.checkFates()
+		if err != nil {
+			return HeaderSize, err
 		}
 		meta = uint64(left)
 	}
@@ -169,7 +176,7 @@ func (b Batch) checkLeaderHeader(attr Attr) (int, error) {
 func (b Batch) checkControlHeader(attr Attr) (int, error) {
 	count := uint64(le.Uint32(b[posCount:]))
 	switch {
-	case attr&(producerMaySet|AttrCarried|AttrExpired) != 0,
+	case attr&(producerMaySet|AttrCarried|AttrExpired|AttrLosers) != 0,
 		attr&AttrCheckpointStart != 0 && attr&AttrCheckpoint == 0:
 		return posAttributes, ErrAttributes
 	case b.PlainSize() != 0:
@@ -197,7 +204,7 @@ func (b Batch) checkRecords(lim Limits) (int, error) {
 		m         Meta
 		scheduled bool
 		body      = cursor{b: b.body()}
-		mayDedup  = b.Attributes()&AttrDedup != 0
+		mayDedup  = b.HasIDs()
 		dedup     bool
 	)
 	metas.reset(b)
@@ -216,8 +223,8 @@ func (b Batch) checkRecords(lim Limits) (int, error) {
 		if b.Compressed() {
 			continue
 		}
-		if m.HeadersSize > 0 {
-			dedup = checkHeaders(&body, m.HeadersSize, lim.Headers, mayDedup)
+		if m.HeadersSize > 0 && checkHeaders(&body, m.HeadersSize, lim.Headers, mayDedup) {
+			dedup = true
 		}
 		body.bytes(m.ValueSize)
 		if body.err != nil {

@@ -38,9 +38,10 @@ var (
 	ErrAssigned = errors.New("the producer set header fields that only the broker may assign")
 	// ErrCompression means a body that does not decompress to its declared size.
 	ErrCompression = errors.New("body does not decompress to its declared size")
-	// ErrDedup means that a dedup id has an invalid size, or that its record is not alone in its
-	// batch.
-	ErrDedup = errors.New("a dedup id must have 1 to 128 bytes and be in a single-record batch with the dedup flag")
+	// ErrDedup means that a dedup id has an invalid size, or that its batch cannot have one.
+	ErrDedup = errors.New("a dedup id must have 1 to 128 bytes and be in an uncompressed batch of at most 256 records with the matching attribute")
+	// ErrFates means that the list of a batch's removed records does not match the batch.
+	ErrFates = errors.New("the list of records that the leader removed does not match the batch")
 	// ErrSlice means that a slice's records are out of order or not in its source batch.
 	ErrSlice = errors.New("slice records are out of order or missing from the source batch")
 	// ErrCarried means that a relocated record's original position does not precede its batch.

@@ -42,8 +42,8 @@ const (
 	minExpiredMeta   = 1 + minRecordMeta // a key
 	minControlEntry  = 2                 // type and length
 	compressionMask  = Attr(3)
-	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement
-	knownAttributes  = producerMaySet | AttrControl | AttrCheckpoint | AttrCheckpointStart | AttrCarried | AttrExpired | AttrOrigins | AttrSkip
+	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement | AttrIDs
+	knownAttributes  = producerMaySet | AttrControl | AttrCheckpoint | AttrCheckpointStart | AttrCarried | AttrExpired | AttrOrigins | AttrSkip | AttrLosers
 	maxFlushed       = 1<<56 - 1
 	compressionNone  = Attr(None)
 	compressionZstd  = Attr(Zstd)
@@ -64,6 +64,8 @@ const (
 	AttrExpired         Attr = 1 << 9  // a leader's tombstones of keys whose time to live ended
 	AttrOrigins         Attr = 1 << 10 // each record of a carried batch states its Origin
 	AttrSkip            Attr = 1 << 11 // a control batch that takes offsets, see BuildSkip
+	AttrIDs             Attr = 1 << 12 // one or more of several records have a dedup id, see DedupIDs
+	AttrLosers          Attr = 1 << 13 // the leader has removed some of the producer's records, see Fates
 )
 
 // Compression is the codec of a batch's body, which holds the values and headers. Keys, tombstone

@@ -72,8 +72,11 @@ func (m *Metas) reset(b Batch) {
 	}
 	m.left = b.Count()
 	m.c = cursor{b: b.meta()}
-	if b.HasSettlement() {
+	switch {
+	case b.HasSettlement():
 		settlementSection(&m.c)
+	case b.HasLosers():
+		fatesSection(&m.c)
 	}
 }
 

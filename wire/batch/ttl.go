@@ -15,7 +15,7 @@ type TTLFunc func(offset uint64, m *Meta) time.Duration
 // b. The body is not decompressed.
 func (b Batch) WithTTLs(ttlOf TTLFunc) (Batch, error) {
 	metas := b.Metas()
-	out := append(make([]byte, 0, b.Size()+ttlSpace*b.Count()), b[:HeaderSize+metas.c.pos]...) // with any settlement
+	out := append(make([]byte, 0, b.Size()+ttlSpace*b.Count()), b[:HeaderSize+metas.c.pos]...) // with any settlement or fates
 	r, err := rewriteTTLs(out, metas, ttlOf)
 	if err != nil || !r.changed {
 		return b, err

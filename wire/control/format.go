@@ -28,6 +28,9 @@ const (
 // lower one is migrated to it. A higher version needs [Client.RaiseFormat].
 const FormatMinimum Format = 9
 
+// FormatSharedIDs permits batches with several dedup ids, and makes a duplicate a record with the same id and key.
+const FormatSharedIDs Format = 10
+
 // NewestFormat returns the highest version that this release supports.
 func NewestFormat() Format { return FormatMinimum }
 

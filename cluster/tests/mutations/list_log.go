@@ -305,8 +305,8 @@ func leaderRules() []mutation {
 			name: "let-producers-send-relocated-batches",
 			why:  "A producer could choose a key's newest value regardless of the log's order.",
 			file: "wire/batch/header.go",
-			old:  "	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement\n",
-			new:  "	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement | AttrCarried\n",
+			old:  "	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement | AttrIDs\n",
+			new:  "	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement | AttrIDs | AttrCarried\n",
 
 			caught: by("wire/batch", "TestOnlyLeadersCreateLeaderBatches"),
 		},
