@@ -48,6 +48,9 @@ type Config struct {
 	// Importing lets only an [Import] take offsets.
 	Importing bool
 
+	// SharedIDs is set from format version 10. It permits independent batches, and the entries that they and the
+	// dedup ids' keys need. It cannot be unset.
+	SharedIDs   bool
 	DedupWindow time.Duration
 	MaxDedupIDs int
 

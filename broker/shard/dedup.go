@@ -39,21 +39,28 @@ func newDedups(e env) dedups {
 	return dedups{env: e, window: e.cfg.DedupWindow.Microseconds()}
 }
 
-// check returns the original record if id was stored within the window before at, or an error if id
-// is new and the table is full.
-func (t *dedups) check(id []byte, at int64) (was *dedup, err *code.Error) {
-	if e := t.find(id); e != nil && at-e.appendTime < t.window {
-		return e, nil
+// original returns the position of the first record with an id and a key, if it was stored within the window
+// before at. That record may be pending.
+func (t *dedups) original(id, _ []byte, at int64) (was stored, ok bool) {
+	e := t.find(id)
+	if e == nil || at-e.appendTime >= t.window {
+		return stored{}, false
 	}
+	return stored{base: e.offset, count: 1, appendTime: e.appendTime, generation: t.log.gens.of(e.offset + 1)}, true
+}
+
+// checkSpace returns an error unless the table can take n more ids at a time.
+func (t *dedups) checkSpace(n int, at int64) *code.Error {
 	limit := t.limit()
-	left := t.fewerAt(limit) - at
+	free := max(limit-n+1, 1) // a batch with more ids than the limit needs an empty table
+	left := t.fewerAt(free) - at
 	switch {
-	case len(t.order) < limit || left <= 0:
-		return nil, nil
+	case len(t.order) < free || left <= 0:
+		return nil
 	case limit < t.cfg.MaxDedupIDs:
-		return nil, errDedupMemory(limit)
+		return errDedupMemory(limit)
 	}
-	return nil, code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: %s",
+	return code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: %s",
 		limit, time.Duration(t.window)*time.Microsecond, t.remedy()).
 		With(code.DetailLimit, uint64(limit)).Retry(time.Duration(left) * time.Microsecond)
 }
@@ -155,27 +162,25 @@ func (t *dedups) load(e batch.Dedup) {
 // seenBefore handles a publish whose dedup ID is known or does not fit in the table, and reports
 // whether it did. If the original is pending, the response waits for its commit.
 func (t *dedups) seenBefore(now int64, p *Publish, eff *Effects) (answered, duplicate bool) {
-	id := p.Batch.DedupID()
-	if id == nil {
-		return false, false
+	at := t.log.at(now)
+	for r := range p.Batch.DedupIDs() { // there is at most one
+		if was, ok := t.original(r.ID, r.Key, at); ok {
+			t.replies.duplicate(p, &was, eff)
+			return true, true
+		}
+		if err := t.checkSpace(1, at); err != nil && p.Probe == 0 { // a probe adds no id
+			eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
+			return true, false
+		}
 	}
-	was, err := t.check(id, t.log.at(now))
-	switch {
-	case err != nil && p.Probe == 0: // a probe adds no id
-		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
-	case was != nil:
-		t.replies.duplicate(p, &stored{base: was.offset, count: 1, appendTime: was.appendTime, generation: t.log.gens.of(was.offset + 1)}, eff)
-	default:
-		return false, false
-	}
-	return true, was != nil
+	return false, false
 }
 
-// remember stores the dedup ID of an appended batch.
+// remember stores the dedup IDs of an appended batch.
 func (t *dedups) remember(b batch.Batch) {
 	t.pass(b.AppendTime())
-	if id := b.DedupID(); id != nil {
-		t.store(dedup{id: string(id), offset: b.BaseOffset(), appendTime: b.AppendTime(), sum: t.sumOf(b)})
+	for r := range b.DedupIDs() {
+		t.store(dedup{id: string(r.ID), offset: b.BaseOffset() + uint64(r.Index), appendTime: b.AppendTime(), sum: t.sumOf(b)})
 	}
 }
 

@@ -21,7 +21,7 @@ func withIDs(cfg Config, n int) *Core {
 func TestNodesDedupMemoryLimitsOnlyLargeDefaultTables(t *testing.T) {
 	c := withIDs(Config{}, AssuredDedupIDs-1)
 	refusal := func() string {
-		if _, err := c.dedups.check([]byte("new"), AssuredDedupIDs); err != nil {
+		if err := c.dedups.checkSpace(1, AssuredDedupIDs); err != nil {
 			return err.Message
 		}
 		return ""
@@ -34,11 +34,11 @@ func TestNodesDedupMemoryLimitsOnlyLargeDefaultTables(t *testing.T) {
 	if got := refusal(); !strings.Contains(got, "node's memory") {
 		t.Errorf("at the assured number: %q", got)
 	}
-	if was, _ := c.dedups.check([]byte("7"), AssuredDedupIDs); was == nil {
+	if _, ok := c.dedups.original([]byte("7"), nil, AssuredDedupIDs); !ok {
 		t.Error("a duplicate is not recognized")
 	}
 	c.dedups.store(dedup{id: "earlier", offset: AssuredDedupIDs + 1, appendTime: AssuredDedupIDs})
-	if _, err := c.dedups.check([]byte("new"), 1+c.dedups.window); err != nil {
+	if err := c.dedups.checkSpace(1, 1+c.dedups.window); err != nil {
 		t.Errorf("in place of an expired id: %v", err)
 	}
 	c.SetDedupMemory(false)
@@ -62,7 +62,7 @@ func TestIdleShardFreesExpiredDedupIDs(t *testing.T) {
 	if got := c.DedupBytes(); got != dedupOverhead+int64(len("late")) || c.Next() != 0 {
 		t.Errorf("%d bytes remain, and the next step is at %d", got, c.Next())
 	}
-	if was, _ := c.dedups.check([]byte("late"), now); was == nil {
+	if _, ok := c.dedups.original([]byte("late"), nil, now); !ok {
 		t.Error("an id was forgotten within its window")
 	}
 	if at := c.log.at(late); at < now {

@@ -15,7 +15,7 @@ func TestFullDedupTableAdvisesOnlyWhatCanBeDone(t *testing.T) {
 		for _, window := range []time.Duration{time.Second, 2 * time.Second} {
 			table := newDedups(env{cfg: &Config{MaxDedupIDs: limit, DedupWindow: window}})
 			table.order, table.index = ids[:limit], newDedupIndex(nil)
-			_, err := table.check([]byte("new"), 0)
+			err := table.checkSpace(1, 0)
 			if err == nil {
 				t.Fatal("a full table accepted an id")
 			}

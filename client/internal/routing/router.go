@@ -139,6 +139,9 @@ func (r *Router) notice(conn *link.Conn) {
 	}
 }
 
+// Offers reports whether the brokers serve a feature. It is cheap enough for each record.
+func (r *Router) Offers(feature wire.Features) bool { return r.hello.Features.Has(feature) }
+
 // Hello returns the features and limits of the seed broker.
 func (r *Router) Hello() *wire.HelloOk {
 	if conn := r.seed.Current(); conn != nil {
