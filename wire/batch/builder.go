@@ -97,7 +97,7 @@ func (b *Builder) addAny(r *Record) error {
 	}
 	before := len(b.meta)
 	b.meta = appendMeta(b.meta, r, delta, delay, ttl, headers)
-	if b.Size()+headers+len(r.Value) > b.lim.Batch {
+	if b.Size()+headers+len(r.Value) > b.sizeLimit() {
 		alone := HeaderSize + len(b.settlement) + len(b.meta) - before + headers + len(r.Value)
 		b.meta = b.meta[:before]
 		if alone > b.lim.Batch {

@@ -57,10 +57,18 @@ const (
 	TypeSkipped EntryType = 28
 )
 
+// The entry types of format version 10.
+const (
+	TypeDedupHashes   EntryType = 29
+	TypeDedupSums     EntryType = 30
+	TypeProducerFates EntryType = 31
+)
+
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
 // [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer], [Schedule], [Uploaded],
-// [LocalStart], [Verdict], [Calls], [Reply], [Outcomes], [Dropped] or [Skipped].
+// [LocalStart], [Verdict], [Calls], [Reply], [Outcomes], [Dropped], [Skipped], [DedupHashes], [DedupSums] or
+// [ProducerFates].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -231,6 +239,12 @@ func parseEntry(c *cursor) Entry {
 		e = parseDropped(&in)
 	case TypeSkipped:
 		e = parseSkipped(&in)
+	case TypeDedupHashes:
+		e = parseDedupHashes(&in)
+	case TypeDedupSums:
+		e = parseDedupSums(&in)
+	case TypeProducerFates:
+		e = parseProducerFates(&in)
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

@@ -4,8 +4,8 @@ package batch
 
 import "slices"
 
-// Dedup holds the dedup ids that a shard remembers. It appears only in checkpoints, because
-// elsewhere the batches carry their own ids.
+// Dedup holds the dedup ids that a shard remembers before format version 10; see [DedupHashes]. It appears
+// only in checkpoints, because elsewhere the batches carry their own ids.
 type Dedup struct {
 	Stored []DedupStored // oldest first, by convention
 }
@@ -17,14 +17,15 @@ type DedupStored struct {
 	AppendTime int64
 }
 
-// maxDedupRows keeps one entry well below partTarget, even with ids of maximum length.
-const maxDedupRows = 4096
+// MaxDedupRows keeps one entry of dedup ids well below the size of a checkpoint's part, even with ids of
+// maximum length.
+const MaxDedupRows = 4096
 
 // Dedups splits stored into entries of bounded size, because [BuildCheckpoint] cannot split an
 // entry.
 func Dedups(stored []DedupStored) []Entry {
 	var out []Entry
-	for rows := range slices.Chunk(stored, maxDedupRows) {
+	for rows := range slices.Chunk(stored, MaxDedupRows) {
 		out = append(out, Dedup{Stored: rows})
 	}
 	return out

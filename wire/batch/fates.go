@@ -2,7 +2,10 @@
 
 package batch
 
-import "fmt"
+import (
+	"encoding/binary"
+	"fmt"
+)
 
 // Fate is the leader's decision about one record of a batch whose records are independent. A record that
 // is stored is a winner, and any other is a loser.
@@ -58,7 +61,7 @@ func (f Fates) Losers() (n int) {
 // Fit reports whether the fates have a loser, and can be those of a stored batch with that many winners.
 func (f Fates) Fit(winners int) bool {
 	sent := winners + f.Losers()
-	if f == "" || f[len(f)-1] == 0 || sent > MaxIndependent {
+	if f == "" || f[len(f)-1] == 0 || winners < 1 || sent > MaxIndependent {
 		return false
 	}
 	for i := range 2 * len(f) {
@@ -93,12 +96,27 @@ func (b Batch) checkFates() (left int, err error) {
 	return c.left(), nil
 }
 
-// Winners returns an unassigned batch that has b's producer id and sequence, the records of b whose fate is
-// [FateStored], and the fates. There must be a winner and a loser. The result can exceed b's size by the
-// size of the fates. Winners resets the builder, and leaves it in use.
+// MaxIndependentBytes is the largest size, without compression, of a batch of several independent records. Its
+// winners then fit a batch that compaction can relocate. They can be larger than the whole batch, because
+// the fates are added, and each timestamp becomes a delta from that of another first record.
+const MaxIndependentBytes = MaxBatch - MaxOrigin - (2 + MaxIndependent/2) - MaxIndependent*binary.MaxVarintLen64
+
+// MayBeIndependent reports whether the batch is within the limits for independent records, and settles nothing.
+func (b Batch) MayBeIndependent() bool {
+	size := max(b.Size(), HeaderSize+b.metaSize()+b.PlainSize())
+	return !b.HasSettlement() && b.Count() <= MaxIndependent && (b.Count() == 1 || size <= MaxIndependentBytes)
+}
+
+// Winners returns an unassigned batch that has from's producer id and sequence, the records of from whose fate
+// is [FateStored], and the fates. There must be a winner and a loser, and [Batch.MayBeIndependent] must hold.
+// The builder's limits do not apply, because from was accepted. Winners resets the builder, and leaves it in use.
 func (b *Builder) Winners(from Batch, fates Fates) (Batch, error) {
+	if !from.MayBeIndependent() || !fates.Fit(from.Count()-fates.Losers()) {
+		return nil, fmt.Errorf("remove %d of %d records from a batch of %d bytes: %w", fates.Losers(), from.Count(), from.Size(), ErrFates)
+	}
+	defer func(lim Limits) { b.lim = lim }(b.lim)
 	b.Reset()
-	b.ShareIDs()
+	b.lim, b.sharesIDs, b.fates = Limits{}.Widened(), true, fates
 	var (
 		records Reader
 		rec     Record
@@ -119,9 +137,5 @@ func (b *Builder) Winners(from Batch, fates Fates) (Batch, error) {
 			return nil, err
 		}
 	}
-	if from.HasSettlement() || b.count+fates.Losers() != from.Count() || !fates.Fit(b.count) {
-		return nil, fmt.Errorf("remove %d of %d records from a batch: %w", fates.Losers(), from.Count(), ErrFates)
-	}
-	b.fates = fates
 	return b.Build(from.ProducerID(), from.ProducerSequence(), Compression(from.Attributes()&compressionMask))
 }

@@ -77,9 +77,18 @@ func hasDedupID(headers []Header) bool { return len(headers) > 0 && headers[0].K
 
 func validDedupID(size int) bool { return size >= 1 && size <= MaxDedupID }
 
-// ShareIDs lets records with a dedup id share the batch, up to [MaxIndependent] records. It applies until
-// [Builder.Reset]. Such a batch needs format version 10.
+// ShareIDs lets records with a dedup id share the batch, up to [MaxIndependent] records. It also limits
+// a batch of several records to [MaxIndependentBytes]. It applies until [Builder.Reset]. Such a batch needs
+// format version 10.
 func (b *Builder) ShareIDs() { b.sharesIDs = true }
+
+// sizeLimit returns the size that the batch may have with one more record.
+func (b *Builder) sizeLimit() int {
+	if b.sharesIDs && b.count > 0 && b.fates == "" { // winners may use the margin
+		return min(b.lim.Batch, MaxIndependentBytes)
+	}
+	return b.lim.Batch
+}
 
 // fitsID reports whether the rules for dedup ids allow one more record, which may have an id.
 func (b *Builder) fitsID(hasID bool) bool {

@@ -24,6 +24,7 @@ type Stored struct {
 	Count      uint32
 	AppendTime int64
 	Generation uint64
+	Fates      Fates // encoded only by [ProducerFates]
 }
 
 // Type returns TypeProducer.
@@ -81,6 +82,58 @@ func parseProducer(c *cursor) Producer {
 		}
 		e.Window = append(e.Window, s)
 		want = s.next()
+	}
+	return e
+}
+
+// ProducerFates completes the [Producer] entry before it with the fates of the batches that had losers. The two
+// may be in different parts of a checkpoint.
+type ProducerFates struct {
+	ID   uint64
+	Rows []SequenceFates // in the order of the window
+}
+
+// SequenceFates holds the fates of a producer's batch, which have a loser.
+type SequenceFates struct {
+	Sequence uint64 // the producer's
+	Fates    Fates
+}
+
+// Fates returns the entry that must follow e. If no batch of the window has losers, ok is false.
+func (e Producer) Fates() (fates ProducerFates, ok bool) {
+	fates.ID = e.ID
+	for _, s := range e.Window[max(0, len(e.Window)-MaxWindow):] {
+		if s.Fates != "" {
+			fates.Rows = append(fates.Rows, SequenceFates{Sequence: s.Sequence, Fates: s.Fates})
+		}
+	}
+	return fates, len(fates.Rows) > 0
+}
+
+// Type returns TypeProducerFates.
+func (ProducerFates) Type() EntryType { return TypeProducerFates }
+
+// AppendTo appends the entry's bytes.
+func (e ProducerFates) AppendTo(dst []byte) []byte {
+	dst = appendUvarint(le.AppendUint64(dst, e.ID), uint64(len(e.Rows)))
+	for _, r := range e.Rows {
+		dst = appendString(appendUvarint(dst, r.Sequence), string(r.Fates))
+	}
+	return dst
+}
+
+func parseProducerFates(c *cursor) ProducerFates {
+	e := ProducerFates{ID: c.u64()}
+	n := c.length()
+	if n > MaxWindow {
+		c.fail(ErrEntry)
+	}
+	for i := 0; i < n && c.err == nil; i++ {
+		r := SequenceFates{Sequence: c.uvarint(), Fates: Fates(fatesSection(c))}
+		if !r.Fates.Fit(MaxIndependent - r.Fates.Losers()) { // the most winners that its batch can have had
+			c.fail(ErrFates)
+		}
+		e.Rows = append(e.Rows, r)
 	}
 	return e
 }

@@ -24,7 +24,7 @@ func (b *Builder) addSimple(r *Record) bool {
 		return false
 	case b.count == 0, b.count >= b.lim.Records, b.dedup:
 		return false
-	case len(r.Key) > b.lim.Key, size > b.lim.Record, b.Size()+maxSimpleMeta+size > b.lim.Batch:
+	case len(r.Key) > b.lim.Key, size > b.lim.Record, b.Size()+maxSimpleMeta+size > b.sizeLimit():
 		return false
 	case !isSimpleTime(r.Timestamp), !isSimpleTime(b.first):
 		return false

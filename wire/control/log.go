@@ -95,9 +95,10 @@ const (
 	DefaultDedupWindow = 2 * time.Minute
 
 	// MaxMaxDedupIDs bounds a shard's checkpoint, which holds every id and is written in one step.
-	MaxMaxDedupIDs = 2_000_000
-	// DefaultMaxDedupIDs allows 5,000 ids a second with the default window.
-	DefaultMaxDedupIDs = 600_000
+	MaxMaxDedupIDs = 8_000_000
+	// DefaultMaxDedupIDs allows 16,000 ids a second with the default window. Before format version 10, an id takes
+	// more memory, and a shard applies a lower default and a lower maximum.
+	DefaultMaxDedupIDs = 2_000_000
 )
 
 // Log is a log's entry in the catalog, with defaults applied.

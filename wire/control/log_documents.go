@@ -34,7 +34,7 @@ type LogSpec struct {
 	MaxCompactionLag   *Duration `json:"max_compaction_lag,omitempty" doc:"With keep newest on disk: the time within which a replaced, deleted or expired value leaves the disks; 1s to 3650d and at least compaction_lag, or 0s for no limit. Default 7d, or twice compaction_lag if that is more; 0s with kafka_name or kafka_configs" example:"7d"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce. Default false"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
-	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers, beyond which new ones are refused: up to 2000000. Each takes about 200 bytes of memory. Default 0: 600000"`
+	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers, beyond which new ones are refused: up to 8000000. Each takes about 50 bytes of memory. Default 0: 2000000"`
 
 	Unmatched *string `json:"unmatched,omitempty" doc:"With keep unsettled: what happens to a new message that no group selects. keep stores it for a later group, refuse fails the push, and drop acknowledges and counts it but never delivers it. Default keep"`
 
@@ -70,7 +70,7 @@ type LogPatch struct {
 	MaxCompactionLag   *Duration `json:"max_compaction_lag,omitempty" doc:"With keep newest on disk: 1s to 3650d and at least compaction_lag; 0s: no limit. It overrides max.compaction.lag.ms in kafka_configs, which stores it" example:"7d"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
-	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Per shard, up to 2000000; 0: 600000. Lowering it forgets no ids"`
+	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Per shard, up to 8000000; 0: 2000000. Lowering it forgets no ids"`
 
 	Unmatched *string `json:"unmatched,omitempty" doc:"With keep unsettled: keep, refuse or drop. Applies to the messages that are pushed from now on"`
 
@@ -117,7 +117,7 @@ type LogDocument struct {
 	MaxCompactionLag   Duration `json:"max_compaction_lag,omitempty" doc:"The time within which a replaced, deleted or expired value leaves the disks; absent if there is no limit"`
 	AppendTimestamps   bool     `json:"append_timestamps,omitempty" doc:"The broker's time replaces the timestamps of Kafka producers; absent if false"`
 	KafkaConfigs       string   `json:"kafka_configs,omitempty" doc:"The topic configs of Kafka that no other setting expresses"`
-	MaxDedupIDs        int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers; absent for the default of 600000"`
+	MaxDedupIDs        int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers; absent for the default of 2000000"`
 
 	Unmatched string `json:"unmatched,omitempty" doc:"A queue's rule for a new message that no group selects: refuse or drop; absent for keep"`
 

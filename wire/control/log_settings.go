@@ -121,7 +121,7 @@ func LogSettings() []LogSetting {
 		},
 		{
 			Name: "max_dedup_ids", Type: SettingNumber, Max: MaxMaxDedupIDs, Implied: DefaultMaxDedupIDs,
-			Help: "refuse new dedup ids beyond this many in a shard, each of which takes about 200 bytes of memory; 0 means the default",
+			Help: "refuse new dedup ids beyond this many in a shard, each of which takes about 50 bytes of memory; 0 means the default",
 		},
 		{
 			Name: "max_age", Type: SettingDuration, Min: int64(MinMaxAge), Zero: noLimit,
