@@ -22,6 +22,9 @@ type Item[T any] = order.Item[T]
 // Done is a batch with its outcome.
 type Done[T any] = order.Done[T]
 
+// Outcome is the result of one record of an independent batch.
+type Outcome = order.Outcome
+
 // Config sets up a Line.
 type Config = order.Config
 

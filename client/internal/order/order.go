@@ -55,6 +55,9 @@ type Item[T any] struct {
 	// Conditions and Probe are set by the owner, as in [wire.Publish].
 	Conditions []wire.Condition
 	Probe      uint32
+	// Independent is set by the owner to the number of records, if the leader must decide each by itself.
+	// See [Line.Note].
+	Independent int
 	// Previous is the sequence of the batch's predecessor when it was last sent.
 	Previous uint64
 	// Ticket is the correlation id of the latest attempt.
@@ -66,6 +69,8 @@ type Item[T any] struct {
 	passable  bool        // the shard may store its successors without it
 	overtaken bool        // the shard has done that, so the batch is only an inquiry, without id and sequence
 
+	verdict verdict // results of the records, if Independent is set
+
 	taken  time.Time   // when its first attempt began
 	holds  int         // attempts that are known to have reached the shard
 	held   bool        // the latest attempt is one of them
@@ -74,7 +79,8 @@ type Item[T any] struct {
 	last   *code.Error // why it was not stored the last time
 }
 
-// Done is a batch with its outcome. A nil Err means that it was stored.
+// Done is a batch with its outcome. A nil Err means that it was stored. The records of an independent batch
+// have their own [Item.Outcomes].
 type Done[T any] struct {
 	Item *Item[T]
 	Err  *code.Error
@@ -209,6 +215,7 @@ func (l *Line[T]) Take(now time.Time) (*Item[T], bool) {
 	l.ticket++
 	it.Ticket, it.onWire = l.ticket, true
 	it.held = false
+	it.verdict.reopen()
 	l.cursor++
 	l.owed = append(l.owed, owed{ticket: it.Ticket, deadline: it.Deadline})
 	return it, true

@@ -20,6 +20,9 @@ import (
 //  3. Otherwise it must not be stored after them. The line sends it as an inquiry, which has no sequence and
 //     cannot be stored. The response has the original's offset, or the key's current version.
 //
+// An independent batch skips step 2, because its records have lost for different reasons and have different
+// callers.
+//
 // A leader needs no memory of the first response for this, so it works after any failover.
 
 // maxSpan bounds the distance between the oldest unfinished sequence and the newest. It must stay below the
@@ -32,10 +35,12 @@ const noVersion = math.MaxUint64
 // Describe completes the frame of a batch that [Line.Take] has returned. shards is the log's number of shards.
 func (it *Item[T]) Describe(f *wire.Publish, shards uint32) {
 	f.Previous, f.Attempt, f.Conditions = it.Previous, it.Attempt, it.Conditions
-	f.Probe = it.Probe
+	f.Probe, f.Independent = it.Probe, it.Independent > 0
 	switch last := len(f.Conditions) - 1; {
 	case !it.overtaken:
 		f.Passable = it.passable
+	case f.Independent:
+		f.Probe = shards
 	case last >= 0: // the shard still reports a duplicate first, and then the first condition that fails
 		f.Conditions = slices.Clone(f.Conditions)
 		f.Conditions[last].Version = noVersion
@@ -47,7 +52,7 @@ func (it *Item[T]) Describe(f *wire.Publish, shards uint32) {
 // mayBePassed reports whether the shard may store a batch's successors without it. A named producer's next
 // process may give the sequence to another record, which the shard must not skip.
 func (l *Line[T]) mayBePassed(it *Item[T]) bool {
-	careful := it.Elsewhere || len(it.Conditions) > 0
+	careful := it.Elsewhere || len(it.Conditions) > 0 || it.Independent > 0
 	return careful && it.Probe == 0 && l.id != 0 && l.cfg.Named == 0
 }
 
@@ -65,7 +70,7 @@ func (l *Line[T]) isOvertaken(it *Item[T], err *code.Error) bool {
 // overtaken and awaited returns true.
 func (l *Line[T]) Requeue(ticket uint64, err *code.Error, awaited func(value T) bool) bool {
 	i := l.sentAs(ticket)
-	if i < 0 || !l.isOvertaken(l.items[i], err) || !awaited(l.items[i].Value) {
+	if i < 0 || l.items[i].Independent > 0 || !l.isOvertaken(l.items[i], err) || !awaited(l.items[i].Value) {
 		return false
 	}
 	it := l.items[i]
@@ -98,12 +103,20 @@ func inquired(err *code.Error) *code.Error {
 	case !ofRecord:
 		return nil
 	case err.Code == code.NotFound:
-		return code.New(code.OutcomeUnknown, "the record was a duplicate, but its dedup id expired before the original's offset was reported")
+		return errForgotten()
 	case err.Code != code.Conflict:
 		return nil //nolint:nilerr // nil means that err decides nothing
 	}
-	// The key may be absent again, as the condition required. The caller still gets its current version (R16).
-	latest := err.Details.Latest
+	return errLateConflict(index, err.Details.Latest)
+}
+
+func errForgotten() *code.Error {
+	return code.New(code.OutcomeUnknown, "the record was a duplicate, but its dedup id expired before the original's offset was reported")
+}
+
+// errLateConflict returns the error for a condition that failed at an earlier time. The key may be absent again,
+// as the condition required. The caller still gets its current version (R16).
+func errLateConflict(index, latest uint64) *code.Error {
 	return code.New(code.Conflict, "a condition has failed, and the key of record %d has version %d by now", index, latest).
 		With(code.DetailIndex, index).With(code.DetailLatest, latest)
 }

@@ -22,7 +22,7 @@ func (l *Line[T]) Stored(ticket uint64, duplicate bool) {
 	i := l.onResponse(ticket)
 	if i >= 0 {
 		it := l.items[i]
-		if !duplicate || !it.Elsewhere {
+		if it.hasSequence(duplicate) {
 			l.settled = max(l.settled, it.Sequence)
 			l.first = min(cmp.Or(l.first, it.Sequence), it.Sequence)
 		} // else the shard may not have this sequence, and its successor must not name it
@@ -32,6 +32,14 @@ func (l *Line[T]) Stored(ticket uint64, duplicate bool) {
 		l.finish(it, nil)
 	}
 	l.turn()
+}
+
+// hasSequence reports whether an acknowledgement shows that the shard has stored the batch's sequence.
+func (it *Item[T]) hasSequence(duplicate bool) bool {
+	if it.Independent > 0 {
+		return len(it.verdict.losers) < it.Independent
+	}
+	return !duplicate || !it.Elsewhere
 }
 
 // Failed processes an error response for the batch with the given ticket. It reports whether the
@@ -62,13 +70,13 @@ func (l *Line[T]) Abandon(ticket uint64, err *code.Error) {
 
 // Amend processes a refusal by letting fix change the batch, which is then resent at once with the
 // same sequence. It does nothing and returns false if the batch was abandoned, an earlier attempt
-// may be stored, or fix returns false.
+// may be stored, the response has decided each record, or fix returns false.
 func (l *Line[T]) Amend(ticket uint64, fix func(value T) bool) bool {
 	for _, it := range l.items[:l.cursor] {
 		if !it.onWire || it.Ticket != ticket {
 			continue
 		}
-		if it.maybe || !fix(it.Value) {
+		if it.maybe || it.verdict.complete || !fix(it.Value) {
 			return false
 		}
 		l.onResponse(ticket)
@@ -99,7 +107,7 @@ func (l *Line[T]) onResponse(ticket uint64) int {
 func (l *Line[T]) fail(i int, err *code.Error, now time.Time) {
 	it := l.items[i]
 	switch {
-	case it.overtaken && inquired(err) != nil:
+	case it.overtaken && it.Independent == 0 && inquired(err) != nil:
 		l.remove(i)
 		l.finish(it, inquired(err))
 	case l.isOvertaken(it, err):
@@ -134,7 +142,7 @@ func (l *Line[T]) refuse(i int, err *code.Error) {
 	l.remove(i)
 	if it.maybe {
 		// This attempt was not applied, but an earlier one whose response was lost may have been.
-		l.finish(it, inDoubt(err))
+		l.finish(it, it.inDoubt(err))
 	} else {
 		l.finish(it, err)
 	}
@@ -308,8 +316,8 @@ func dependsOnState(err *code.Error) bool {
 }
 
 // inDoubt returns the error for a refused batch of which an earlier attempt may be stored, now or later.
-func inDoubt(err *code.Error) *code.Error {
-	if err.Code == code.Conflict && err.Details.Set.Has(code.DetailLatest) {
+func (it *Item[T]) inDoubt(err *code.Error) *code.Error {
+	if err.Code == code.Conflict && (err.Details.Set.Has(code.DetailLatest) || it.Independent > 0) {
 		// Applications take a conflict to mean that they have not written, whatever its class.
 		return code.New(code.OutcomeUnknown, "a retry failed its condition, but an earlier attempt may still be stored: %s", err.Message)
 	}

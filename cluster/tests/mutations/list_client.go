@@ -307,8 +307,8 @@ func clientRules() []mutation {
 			name: "amend-a-possibly-stored-batch",
 			why:  "S7: the shard may hold the original under that sequence, and would acknowledge the amended batch as its duplicate.",
 			file: "client/internal/order/response.go",
-			old:  "		if it.maybe || !fix(it.Value) {\n",
-			new:  "		if !fix(it.Value) {\n",
+			old:  "		if it.maybe || it.verdict.complete || !fix(it.Value) {\n",
+			new:  "		if it.verdict.complete || !fix(it.Value) {\n",
 
 			caught: by("client/internal/order", "TestAmendedBatchKeepsItsSequence"),
 		},
