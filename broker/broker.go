@@ -177,6 +177,7 @@ func New(cfg Config) (*Broker, error) {
 	}
 	applyLimits(cfg.Limits, &in)
 	b.ingress = ingress.New(in)
+	b.ingress.RequireFormat(control.Format(cfg.Dir.Format()))
 	b.usage = usage.Meter{Host: b.host, Quotas: b.quotas, Held: b.ingress.CursorHeld}
 	if r := cmp.Or(cfg.ShardRegisterer, cfg.Registerer); r != nil {
 		r.MustRegister(queue.NewGroupMetrics(b.host.Shards, table, b.host.Wall), usage.NewCollector(&b.usage, table, b.Access))
@@ -279,13 +280,15 @@ func (b *Broker) Run(ctx context.Context) error {
 	return errors.Join(err, <-settled)
 }
 
-// follow takes the signing keys, revocations, quotas and the brokers' addresses from a new catalog.
+// follow takes the signing keys, revocations, quotas, the brokers' addresses and the format version from a new catalog.
 func (b *Broker) follow(s *brokerapi.Change) {
 	if b.keys.follow(s) {
 		b.ingress.CloseRevoked()
 		b.quotas.Update(cmp.Or(b.Access(), &brokerapi.Access{}).Quotas)
 	}
 	b.ingress.SetBrokers(s.Nodes)
+	// The host records the version after this call, and the control plane waits for that.
+	b.ingress.RequireFormat(max(s.Format, s.NextFormat))
 	if b.cfg.OnChange != nil {
 		b.cfg.OnChange(s)
 	}

@@ -90,7 +90,11 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 }
 
 // Heartbeat returns the broker's current report to the control plane.
-func (b *Broker) Heartbeat() brokerapi.Heartbeat { return b.host.Heartbeat() }
+func (b *Broker) Heartbeat() brokerapi.Heartbeat {
+	beat := b.host.Heartbeat()
+	beat.OlderClients = b.ingress.OlderClients()
+	return beat
+}
 
 // AbsentPeers returns the names of the other brokers that have been silent for nine seconds.
 func (b *Broker) AbsentPeers() []string { return b.host.AbsentPeers() }

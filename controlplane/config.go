@@ -34,7 +34,10 @@ type Config struct {
 	// MaxFormat holds the format version at or below this one. Zero sets no limit.
 	MaxFormat control.Format
 	// RecordedFormat is the format version in the broker's data directory. An older catalog rises to it.
+	// It is zero if the directory is new. A new catalog then starts at the highest version that MaxFormat allows.
 	RecordedFormat control.Format
+	// OlderClients returns the broker's [brokerapi.Heartbeat.OlderClients]. It may be nil.
+	OlderClients func() []string
 	// Wall gives the time of day. Default time.Now.
 	Wall func() time.Time
 	// BrokerTime returns the broker's time, or zero before it runs. If it is set, audit entries,

@@ -99,8 +99,15 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := checkCatalogFormat(ctx, s.store, s.cfg.MaxFormat); err != nil {
 		return err
 	}
+	// A directory that has only lost its catalog is not new: the catalog may yet be restored.
+	isNew := s.store.Head().Version == 0 && s.cfg.RecordedFormat == 0
 	if s.cluster, err = s.bind(ctx); err != nil {
 		return err
+	}
+	if isNew {
+		if err := migrate.Start(ctx, s.store, control.SupportedFormats(s.cfg.MaxFormat).Max); err != nil {
+			return err
+		}
 	}
 	snap, err := s.store.Snapshot(ctx)
 	if err != nil {
@@ -164,6 +171,9 @@ func (s *Server) report() brokerapi.Report {
 	r.Saved = s.store.Head().Version // the broker starts from this catalog
 	if s.cfg.ReadOnly != nil {
 		r.ReadOnly = s.cfg.ReadOnly()
+	}
+	if s.cfg.OlderClients != nil {
+		r.OlderClients = s.cfg.OlderClients()
 	}
 	if s.cfg.Status != nil {
 		r.Status = new(s.cfg.Status())

@@ -14,7 +14,7 @@ const (
 	// firstFormat is the format version of a new directory: the lowest that this release runs.
 	firstFormat = 9
 	// newestFormat is the highest version that this release reads.
-	newestFormat = 9
+	newestFormat = 10
 )
 
 // features are the optional parts of the identity file.

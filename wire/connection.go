@@ -115,6 +115,7 @@ const (
 	// FeatureGroupChanges: the broker may send GroupChanged, and Messages with FlagOffer.
 	FeatureGroupChanges Features = 1 << 11
 	// FeatureIndependent: [Publish.Independent], and batches with several dedup ids. It needs format version 10.
+	// If the version rises after the handshake, the broker sends another [HelloOk] on each lane with a [Follow].
 	FeatureIndependent Features = 1 << 12
 	// FeatureKafkaProducers: FlagEpoch of Publish, FlagEarliest of Published, and keys and headers that
 	// are as large as their record may be.

@@ -236,7 +236,23 @@ func (h *Host) recordFormat(version control.Format) {
 		h.log.Error("cannot record the format version in the data directory; no shard opens without it", "format", version, "error", err)
 	}
 	h.formatFailed = err != nil
+	if min(h.Format(), control.Format(h.cfg.Dir.Format())) >= control.FormatSharedIDs && !h.SharesIDs() {
+		h.shareIDs()
+	}
 }
+
+// shareIDs permits shared ids, and has the next [Host.apply] reconfigure the open shards.
+func (h *Host) shareIDs() {
+	h.shards.SharedIDs.Store(true)
+	for id, l := range h.catalog.logs {
+		l.log = new(*l.log) // a replica ignores the settings that it already has
+		h.catalog.dirty[id] = true
+	}
+}
+
+// SharesIDs reports whether the cluster has [control.FormatSharedIDs], and the data directory has recorded it.
+// It is safe for concurrent use.
+func (h *Host) SharesIDs() bool { return h.shards.SharedIDs.Load() }
 
 // formatUnrecorded reports whether the data directory lacks [Host.Format]. No shard may open until it has
 // it: a release without that version would open the directory, and take the new batches for damage.

@@ -52,6 +52,8 @@ type conn struct {
 	bodyReads    atomic.Uint64  // reads that they have started
 	hello        atomic.Bool
 	features     atomic.Uint64 // negotiated in the handshake
+	greeted      atomic.Uint64 // the features that the handshake has granted
+	version      atomic.Uint32 // the negotiated protocol version; zero before the Hello
 	subs         atomic.Int64
 	async        atomic.Int64  // requests being served on their own goroutines
 	awaited      atomic.Int32  // requests for the outcomes of calls that have no response yet
@@ -317,38 +319,3 @@ func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 	c.expiry = time.AfterFunc(left+expiryGrace, func() { c.expire(claims, graced) })
 	return &wire.AuthOk{Expires: claims.ExpiresAt.UnixMicro(), Subject: claims.Subject}, nil
 }
-
-// served returns the features that the broker grants on this connection.
-func (l *lane) served() wire.Features {
-	served := wire.FeatureGroupChanges | wire.FeatureKafkaProducers | wire.FeatureWaiting | wire.FeatureStarts
-	if l.conn.srv.cfg.Peers != nil {
-		served |= wire.FeatureRouting
-	}
-	if l.conn.inProcess() {
-		served |= wire.FeatureSuspension | wire.FeatureBatchConsumer
-	}
-	return served
-}
-
-func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
-	version, agreed, err := f.Negotiate(l.served())
-	if err != nil {
-		return nil, err
-	}
-	l.conn.features.Store(uint64(agreed))
-	l.conn.hello.Store(true)
-	l.conn.setClient(f.Client)
-	cfg := &l.conn.srv.cfg
-	lim := cfg.Batch.Effective()
-	return &wire.HelloOk{
-		Version: version, Features: agreed, Node: cfg.Node, Cluster: cfg.Cluster,
-		Limits: wire.Limits{
-			MaxFrame: uint32(cfg.MaxFrame), MaxBatch: uint32(lim.Batch), MaxRecord: uint32(lim.Record), MaxKey: uint32(lim.Key),
-			MaxHeaderBytes: uint32(lim.HeaderBytes), MaxHeaders: uint16(lim.Headers), MaxInFlight: uint32(min(cfg.InFlightConnection, 1<<31)),
-		},
-		KeepAliveMs: uint32(cfg.KeepAlive.Milliseconds()), IdleMs: uint32(cfg.Idle.Milliseconds()),
-	}, nil
-}
-
-// agreed returns the features of the connection's handshake.
-func (c *conn) agreed() wire.Features { return wire.Features(c.features.Load()) }

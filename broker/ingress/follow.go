@@ -44,15 +44,17 @@ type routeFeed struct {
 	due     chan struct{} // has an element if the routes must be compared again
 	running atomic.Bool   // the goroutine exists, or has ended with the lane
 
-	mu      sync.Mutex
-	logs    map[batch.LogID]*wire.Routes // routes last sent for each log; the map is nil once the feed has ended
-	brokers *wire.Brokers                // the list of brokers last sent
+	mu       sync.Mutex
+	logs     map[batch.LogID]*wire.Routes // routes last sent for each log; the map is nil once the feed has ended
+	brokers  *wire.Brokers                // the list of brokers last sent
+	features wire.Features                // the features last granted, on this lane or in the handshake
 }
 
 // follow adds a log to the lane's route feed, or removes it.
 func (l *lane) follow(ctx context.Context, corr uint64, f *wire.Follow) error {
 	if l.routes == nil {
 		r := &routeFeed{lane: l, due: make(chan struct{}, 1), logs: map[batch.LogID]*wire.Routes{}}
+		r.features = wire.Features(l.conn.greeted.Load())
 		r.start = func() { l.conn.lanes.Go(func() { r.run(ctx) }) }
 		l.routes = r
 		l.conn.srv.followers.join(r)
@@ -156,6 +158,11 @@ func (r *routeFeed) changes() (out []byte, withheld bool) {
 	if r.brokers == nil || !slices.Equal(r.brokers.Addresses, addresses) {
 		r.brokers = &wire.Brokers{Addresses: addresses}
 		out = wire.AppendFrame(out, 0, r.brokers)
+	}
+	if conn := r.lane.conn; r.features != conn.grantedFeatures() { // the format version has risen
+		greeting := conn.greeting()
+		r.features = greeting.Features
+		out = wire.AppendFrame(out, 0, greeting)
 	}
 	for id, sent := range r.logs {
 		rl, found := m.ByID(router.LogID(id))

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"margay.dev/router"
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 )
 
@@ -19,11 +20,12 @@ import (
 type followers struct {
 	srv *Server
 
-	mu      sync.Mutex
-	feeds   feedSet
-	byLog   map[batch.LogID]feedSet
-	routes  *router.Map // the latest map that was compared; nil before the first
-	brokers []string    // the brokers' addresses at that time
+	mu       sync.Mutex
+	feeds    feedSet
+	byLog    map[batch.LogID]feedSet
+	routes   *router.Map   // the latest map that was compared; nil before the first
+	brokers  []string      // the brokers' addresses at that time
+	withheld wire.Features // the server's withheld features at that time
 }
 
 type feedSet map[*routeFeed]struct{}
@@ -69,6 +71,10 @@ func (f *followers) current() (*router.Map, []string) {
 		f.brokers = *known
 		f.feeds.wake()
 	}
+	if withheld := f.srv.withheldFeatures(); withheld != f.withheld {
+		f.withheld = withheld
+		f.feeds.wake()
+	}
 	return m, f.brokers
 }
 
@@ -84,7 +90,7 @@ func routesDiffer(a, b *router.Map, id batch.LogID) bool {
 	})
 }
 
-// join makes a change of the brokers wake a feed.
+// join makes a change of the brokers or the features wake a feed.
 func (f *followers) join(r *routeFeed) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

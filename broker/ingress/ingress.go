@@ -116,6 +116,8 @@ type Server struct {
 	entered int         // connections that have passed [Server.enter]; guarded by mu
 	reserve []reservist // oldest first; guarded by mu
 
+	refusesOlder atomic.Bool // see [Server.RequireFormat]
+
 	copyReads atomic.Int32 // ReadCopy requests in progress
 }
 

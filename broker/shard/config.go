@@ -135,6 +135,7 @@ func (cfg *Config) Update(next Config) {
 	cfg.MaxAge, cfg.MaxBytes, cfg.DropOldest = next.MaxAge, next.MaxBytes, next.DropOldest
 	cfg.SegmentBytes, cfg.SegmentAge = next.SegmentBytes, next.SegmentAge
 	cfg.Tiered = cfg.Tiered || next.Tiered
+	cfg.SharedIDs = cfg.SharedIDs || next.SharedIDs
 	cfg.LocalMaxAge, cfg.LocalMaxBytes = next.LocalMaxAge, next.LocalMaxBytes
 	cfg.DedupWindow, cfg.MaxKeys = next.DedupWindow, next.MaxKeys
 	cfg.MaxDedupIDs = next.MaxDedupIDs

@@ -18,6 +18,11 @@ type historyInput struct {
 	Tag     string `query:"tag" maxLength:"100" doc:"Its tag. Without one, the result is never forked"`
 }
 
+type standbyInput struct {
+	MaxFormat control.Format `header:"Margay-Max-Format" minimum:"0" doc:"The highest format version that the standby supports; 9 if absent"`
+	Body      control.StandbyReport
+}
+
 func (a *API) registerStandbys(p *coordinator.Coordinator) {
 	const tag, one = "cluster", control.StandbysPath + "/{standby}"
 	serve(a, route{
@@ -42,9 +47,9 @@ func (a *API) registerStandbys(p *coordinator.Coordinator) {
 	serve(a, route{
 		id: reportStandbyID, method: http.MethodPut, path: one, tag: tag, needs: orBackup(nil),
 		summary: "Report a standby's lag and stopped shards",
-	}, func(ctx context.Context, in *payload[control.StandbyReport]) (*struct{}, error) {
+	}, func(ctx context.Context, in *standbyInput) (*struct{}, error) {
 		of(ctx).intent.Recorded.Store(true) // reports would displace the audit log's changes within days
-		return nil, p.ReportStandby(ctx, of(ctx).param("standby"), in.Body)
+		return nil, p.ReportStandby(ctx, of(ctx).param("standby"), in.Body, in.MaxFormat)
 	})
 	serve(a, route{
 		id: "forget-standby", method: http.MethodDelete, path: one, tag: tag, summary: "Forget a standby that no longer runs",

@@ -88,6 +88,8 @@ type Registration struct {
 	Replaces string `json:"replaces,omitempty"`
 	// Formats is the broker's range of format versions.
 	Formats control.FormatRange `json:"formats,omitzero"`
+	// NewDirectory is set if this process has created its data directory.
+	NewDirectory bool `json:"new_directory,omitempty"`
 }
 
 // Registered is the response to a [Registration].

@@ -111,6 +111,9 @@ type Heartbeat struct {
 	Degraded []DegradedShard `json:"degraded,omitempty"`
 	// Stopping asks that other brokers take over the shards that this one leads.
 	Stopping bool `json:"stopping,omitempty"`
+	// OlderClients describes the first few connections that [control.FormatSharedIDs] cannot serve, and
+	// then counts the rest.
+	OlderClients []string `json:"older_clients,omitempty"`
 	// Damaged lists this broker's copies that have an unreadable part. Unlike a lost copy, such a
 	// copy still counts until the control plane excludes it.
 	Damaged []Loss `json:"damaged,omitempty"`

@@ -270,6 +270,7 @@ func (c *Client) sendDated(ctx context.Context, base *url.URL, r request) respon
 	set("User-Agent", c.cfg.UserAgent)
 	// This tells the client from that of release 0.14, whose manifests may omit settings; delete it in the next release.
 	set("Prefer", "handling=strict")
+	set(MaxFormatHeader, strconv.Itoa(int(NewestFormat())))
 	if !r.repeatable() {
 		set(SentHeader, strconv.FormatInt(c.serverTime(), 10))
 		setCommandKey(ctx, req.Header)

@@ -24,15 +24,20 @@ const (
 	FormatTransactions Format = 3
 )
 
-// FormatMinimum is the lowest version that this release runs. A new cluster starts at it, and the data of a
-// lower one is migrated to it. A higher version needs [Client.RaiseFormat].
+// FormatMinimum is the lowest version that this release runs. The data of a lower one is migrated to it. A
+// higher version needs [Client.RaiseFormat], unless the node or cluster is new.
 const FormatMinimum Format = 9
 
 // FormatSharedIDs permits batches with several dedup ids, and makes a duplicate a record with the same id and key.
+// It serves no native client of release 0.14.
 const FormatSharedIDs Format = 10
 
-// NewestFormat returns the highest version that this release supports.
-func NewestFormat() Format { return FormatMinimum }
+// NewestFormat returns the highest version that this release supports. A new node or cluster starts at it.
+func NewestFormat() Format { return FormatSharedIDs }
+
+// MaxFormatHeader holds the [NewestFormat] of a request's sender. Release 0.14 omits it. It is not a field of
+// [StandbyReport], because a primary of that release refuses unknown fields.
+const MaxFormatHeader = "Margay-Max-Format"
 
 // ReadableFormats returns the versions of the catalogs, backups and standbys that this release can open.
 func ReadableFormats() FormatRange { return FormatRange{Min: FormatBase, Max: NewestFormat()} }
@@ -106,8 +111,8 @@ type FormatRaiseRequest struct {
 	Version Format `json:"version" minimum:"1" doc:"The version to rise to. Releases without it can never serve the cluster again"`
 }
 
-// RaiseFormat permanently raises the format version, and waits until the cluster has it. If a process
-// holds the version back, the error names it. The call is idempotent, and for operators only.
+// RaiseFormat permanently raises the format version, and waits until the cluster has it. If a process,
+// a client or a standby holds the version back, the error names it. The call is idempotent, and for operators only.
 func (c *Client) RaiseFormat(ctx context.Context, version Format) (StatusFormat, error) {
 	return fetch[StatusFormat](ctx, c, http.MethodPost, FormatRaisePath, 0, FormatRaiseRequest{Version: version})
 }

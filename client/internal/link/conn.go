@@ -357,4 +357,4 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 }
 
 // offered is the set of features that the client supports.
-const offered = wire.FeatureRouting | wire.FeatureGroupChanges | wire.FeatureWaiting | wire.FeatureStarts
+const offered = wire.FeatureRouting | wire.FeatureGroupChanges | wire.FeatureWaiting | wire.FeatureStarts | wire.FeatureIndependent

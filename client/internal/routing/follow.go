@@ -197,7 +197,9 @@ func (r *Router) openFollowLane(ctx context.Context, address string) (*session.L
 	err := r.open(dialing, address, link.Requests, func(conn *link.Conn) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, conn.Waits().Timeout())
 		defer cancel()
-		lane, err = conn.OpenLane(ctx, link.Requests)
+		if lane, err = conn.OpenLane(ctx, link.Requests); err == nil {
+			r.noteFeatures(&conn.Hello) // the lane reports any later change
+		}
 		return err
 	})
 	if err != nil {
@@ -239,6 +241,12 @@ func (r *Router) receive(lane *session.Lane, from string) error {
 			r.brokers = f.Addresses
 		}
 		r.mu.Unlock()
+	case wire.TypeHelloOk:
+		var f wire.HelloOk
+		if err := f.Parse(body); err != nil {
+			return err
+		}
+		r.noteFeatures(&f)
 	case wire.TypeError:
 		return frames.Error(body)
 	default:

@@ -37,6 +37,8 @@ type Router struct {
 	hello  *wire.HelloOk // the broker's greeting on the first connection
 	scheme string        // URL scheme of the first connection; prefixed to the addresses that brokers report
 
+	features atomic.Uint64 // see [Router.Offers]
+
 	grown atomic.Bool // see [Router.notice]
 	reads atomic.Bool // a leader has been used for more than publishing; written under mu
 
@@ -80,6 +82,7 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 		return nil, err
 	}
 	r.hello = &conn.Hello
+	r.noteFeatures(r.hello)
 	if scheme, _, ok := strings.Cut(conn.Address, "://"); ok {
 		r.scheme = scheme + "://"
 	}
@@ -140,7 +143,15 @@ func (r *Router) notice(conn *link.Conn) {
 }
 
 // Offers reports whether the brokers serve a feature. It is cheap enough for each record.
-func (r *Router) Offers(feature wire.Features) bool { return r.hello.Features.Has(feature) }
+//
+// The result follows the format version while any log is followed: it is the latest word of a followed
+// broker. A broker that lags behind a rise corrects its word on the same lane, or the lane fails and another
+// broker is followed.
+func (r *Router) Offers(feature wire.Features) bool {
+	return wire.Features(r.features.Load()).Has(feature)
+}
+
+func (r *Router) noteFeatures(hello *wire.HelloOk) { r.features.Store(uint64(hello.Features)) }
 
 // Hello returns the features and limits of the seed broker.
 func (r *Router) Hello() *wire.HelloOk {

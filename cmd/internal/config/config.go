@@ -18,7 +18,7 @@ type Config struct {
 	Advertise Endpoint `yaml:"advertise" flag:"advertise" unset:"listen" doc:"HOST or HOST:PORT that clients dial. For a wildcard listener, serve defaults to 127.0.0.1 and a broker to the first host in its certificate"`
 	TCP       bool     `yaml:"tcp" default:"true" doc:"Also accept clients over TLS on TCP (margay+tls://), for networks that block UDP"`
 	HTTP      Address  `yaml:"http" flag:"http" default:"127.0.0.1:7421" doc:"TCP address of the control plane, gateway, probes and metrics; port 0 takes a free one. It serves TLS, and on a loopback address also plain HTTP. The default port of margay broker is 7423"`
-	MaxFormat int      `yaml:"max_format" flag:"max-format" default:"0" min:"0" max:"9" doc:"Highest format version to use. It holds the whole cluster back, which keeps the way back to a release with that version open; 0 sets no limit. A process with a limit below 9 does not start"`
+	MaxFormat int      `yaml:"max_format" flag:"max-format" default:"0" min:"0" max:"10" doc:"Highest format version to use. It holds the whole cluster back, which keeps the way back to a release with that version open; 0 sets no limit. A process with a limit below 9 does not start"`
 	TimeZones string   `yaml:"time_zones" unset:"built in" doc:"Directory of IANA time zones, such as /usr/share/zoneinfo. It is read at the start, and schedules use it if it is newer than the built-in release"`
 	Log       Log      `yaml:"log"`
 	Shutdown  Shutdown `yaml:"shutdown"`

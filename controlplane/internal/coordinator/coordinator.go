@@ -72,6 +72,8 @@ type Coordinator struct {
 	storeJobs    storeJobs
 	standbys     heardStandbys
 
+	heardDiverged atomic.Bool // a broker has followed a catalog that this one does not descend from
+
 	latestLocal atomic.Pointer[report]     // a single node's latest report
 	restingHead atomic.Pointer[store.Head] // see [Coordinator.notePlan]
 

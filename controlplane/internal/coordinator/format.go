@@ -31,8 +31,8 @@ func (c *Coordinator) advanceFormat(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
-	return c.commitFormat(ctx, func(st *store.State) (formatStep, error) {
-		step, _ := due(st)
+	return c.commitFormat(ctx, func(tx *store.Tx) (formatStep, error) {
+		step, _ := due(tx.State)
 		return step, nil
 	})
 }
@@ -40,7 +40,7 @@ func (c *Coordinator) advanceFormat(ctx context.Context) error {
 // AdoptLocalFormat raises a single node's catalog to the version that its data directory has recorded. The
 // catalog has a lower one if it was replaced with a copy from before a rise.
 func (c *Coordinator) AdoptLocalFormat(ctx context.Context, recorded control.Format) {
-	err := c.commitFormat(ctx, func(*store.State) (formatStep, error) {
+	err := c.commitFormat(ctx, func(*store.Tx) (formatStep, error) {
 		return formatStep{version: recorded, cause: "the data directory already has it"}, nil
 	})
 	if err != nil { // a node must start on a full disk, so that its operator can free space
@@ -55,11 +55,11 @@ type formatStep struct {
 }
 
 // commitFormat commits the step that decide returns, and reports it in the events and the log.
-func (c *Coordinator) commitFormat(ctx context.Context, decide func(*store.State) (formatStep, error)) error {
+func (c *Coordinator) commitFormat(ctx context.Context, decide func(*store.Tx) (formatStep, error)) error {
 	var step formatStep
 	var closes, rises bool
 	err := c.store.Transact(ctx, func(tx *store.Tx) (err error) {
-		if step, err = decide(tx.State); err != nil {
+		if step, err = decide(tx); err != nil {
 			return err
 		}
 		required := max(step.version, step.next)

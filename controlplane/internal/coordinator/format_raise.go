@@ -5,6 +5,7 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"margay.dev/controlplane/internal/store"
@@ -19,9 +20,9 @@ const formatWait = 3 * time.Second
 // RaiseFormat permanently raises the format version, and waits until the catalog has it. If the cluster
 // already has that version or a higher one, it changes nothing, and returns the cluster's.
 //
-// If a process lacks the version or has max_format set, the error is [code.Unsupported] and nothing changes. If
-// one stays down, or does not record the version in time, it is [code.Unavailable]. Both name the processes. A
-// rise that has begun completes without the caller.
+// If a process, a client or a standby lacks the version, a process has max_format set, or a standby is silent,
+// the error is [code.Unsupported] and nothing changes. If a process stays down, or does not record the version
+// in time, it is [code.Unavailable]. Both name them. A rise that has begun completes without the caller.
 func (c *Coordinator) RaiseFormat(ctx context.Context, version control.Format) (control.StatusFormat, error) {
 	if newest := max(control.NewestFormat(), c.Formats.Max); version > newest {
 		return control.StatusFormat{}, code.New(code.BadRequest, "raise the format version to %d: this release supports up to %d", version, newest)
@@ -41,10 +42,11 @@ func (c *Coordinator) RaiseFormat(ctx context.Context, version control.Format) (
 }
 
 func (c *Coordinator) awaitRise(ctx context.Context, version control.Format) error {
-	timeout := time.After(formatWait)
+	asked, timeout := time.Now(), time.After(formatWait)
 	for {
 		heard, changed := c.nextHeartbeat(), c.store.Changed()
-		err := c.commitFormat(ctx, func(st *store.State) (formatStep, error) { return c.firstStep(st, version) })
+		clients := clientLimits(c.fleet(), asked)
+		err := c.commitFormat(ctx, func(tx *store.Tx) (formatStep, error) { return c.firstStep(tx, version, clients) })
 		if err == nil {
 			err = c.checkRisen(version)
 		}
@@ -86,20 +88,21 @@ func (c *Coordinator) anyBrokerIsDown() (down bool) {
 }
 
 // firstStep returns the first commit of a rise. [Coordinator.Run] adds the second.
-func (c *Coordinator) firstStep(st *store.State, version control.Format) (formatStep, error) {
+func (c *Coordinator) firstStep(tx *store.Tx, version control.Format, clients []formatLimit) (formatStep, error) {
 	step := formatStep{cause: "`margay format raise` has asked for it"}
+	readers := slices.Concat(clients, standbyLimits(tx.State, c.standbys.all(), tx.Now()))
 	switch {
 	case c.local != nil && version > c.Formats.Max:
 		return step, code.New(code.Unsupported, "raise the format version to %d: this node %s", version, limitOf("", c.Formats).Reason)
 	case c.local != nil:
 		// One commit is enough: the catalog is in the only data directory, and keeps other releases out.
 		step.version = version
-		return step, nil
-	case st.RequiredFormat() >= version:
+		return step, checkLimits(readers, tx.Format, version)
+	case tx.RequiredFormat() >= version:
 		return step, nil
 	}
 	step.next = version
-	return step, c.formatView(st).checkRise(version)
+	return step, c.formatView(tx.State).checkRise(version, readers)
 }
 
 // checkRisen returns an error that names the brokers for which an announced version still waits.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/internal/brokerapi"
@@ -20,8 +21,8 @@ import (
 //  1. Every broker registers its range of versions, and reports those of the instances.
 //  2. When an operator asks, a commit announces a version that all support. From then on the catalog refuses
 //     a process without it.
-//  3. Every broker records that version in its data directory, and reports that. A second commit then
-//     permits its use.
+//  3. Every broker closes the connections of clients without that version, records it in its data
+//     directory, and reports that. A second commit then permits its use.
 //
 // Without step 3, a follower could store a new leader's batches in a directory that a release without the
 // version still opens, and that release would take them for damage.
@@ -152,12 +153,50 @@ func (v formatView) decide() (version, next control.Format) {
 	return st.Format, 0
 }
 
-// checkRise returns nil if every process allows a version. Otherwise the error names those that do not.
-// Its code is [code.Unavailable] if they only have to be heard from.
-func (v formatView) checkRise(version control.Format) error {
+// clientLimits returns a limit for each broker that serves clients of release 0.14. A report from before the
+// operator asked may list clients that have left, so the broker must be heard from again.
+func clientLimits(reports fleet, asked time.Time) (limits []formatLimit) {
+	for _, name := range slices.Sorted(maps.Keys(reports)) {
+		r := reports[name]
+		if len(r.OlderClients) == 0 || asked.Sub(r.received) >= brokerapi.HeartbeatLife {
+			continue
+		}
+		reason := "serves clients or gateways of an earlier release, which you must upgrade or stop: " + strings.Join(r.OlderClients, ", ")
+		limits = append(limits, formatLimit{Name: name, Reason: reason, max: control.FormatSharedIDs - 1, absent: r.received.Before(asked)})
+	}
+	return limits
+}
+
+// standbyLimits returns the limit of each listed standby. A silent one may have returned to another release.
+// It does not count as absent, because a wait of seconds will not end a silence of a minute.
+func standbyLimits(st *store.State, heard map[string]heardReport, now time.Time) (limits []formatLimit) {
+	for _, s := range standbysOf(st, heard, now) {
+		supported := max(st.Standbys.Of("")[s.Name].Spec.MaxFormat, control.FormatMinimum)
+		l := limitOf("standby "+s.Name, control.FormatRange{Max: supported})
+		if s.State == control.StandbySilent {
+			l.Reason, l.max = troubleOf(s, now), st.Format
+		}
+		limits = append(limits, l)
+	}
+	return limits
+}
+
+// checkRise returns nil if every process allows a version, and so do the limits of the clients and standbys.
+// Those do not delay a rise without an operator, whose version the logs may already hold.
+func (v formatView) checkRise(version control.Format, readers []formatLimit) error {
+	err := checkLimits(append(v.limits(), readers...), v.st.Format, version)
+	if err == nil && len(v.st.Nodes) == 0 {
+		return code.New(code.Unavailable, "raise the format version to %d: no broker has registered", version)
+	}
+	return err
+}
+
+// checkLimits returns an error that names the limits below a version, if there are any. Its code is
+// [code.Unavailable] if their processes only have to be heard from.
+func checkLimits(limits []formatLimit, have, version control.Format) error {
 	var holders []control.FormatHolder
 	kind := code.Unavailable
-	for _, l := range v.limits() {
+	for _, l := range limits {
 		if l.max >= version {
 			continue
 		}
@@ -166,13 +205,10 @@ func (v formatView) checkRise(version control.Format) error {
 			kind = code.Unsupported
 		}
 	}
-	switch {
-	case len(holders) > 0:
-		return code.New(kind, "raise the format version from %d to %d: %s", v.st.Format, version, holdersText(holders))
-	case len(v.st.Nodes) == 0:
-		return code.New(code.Unavailable, "raise the format version to %d: no broker has registered", version)
+	if len(holders) == 0 {
+		return nil
 	}
-	return nil
+	return code.New(kind, "raise the format version from %d to %d: %s", have, version, holdersText(holders))
 }
 
 func holdersText(holders []control.FormatHolder) string {

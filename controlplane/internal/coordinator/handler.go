@@ -66,9 +66,12 @@ func (c *Coordinator) admit(ctx context.Context, from caller, f func(*store.Stat
 		return err
 	}
 	if c.store.Cached(func(st *store.State) { err = try(st) }); err != nil {
-		return c.store.View(ctx, try)
+		err = c.store.View(ctx, try)
 	}
-	return nil
+	if errors.Is(err, refusalError(brokerapi.Diverged)) {
+		c.heardDiverged.Store(true)
+	}
+	return err
 }
 
 // Handler serves the requests of package brokerapi. The listener must verify client certificates.

@@ -27,6 +27,9 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 	if err := c.awaitTakeover(ctx, from, r.Replaces); err != nil {
 		return out, err
 	}
+	if err := c.awaitEarlierBrokers(ctx, &r); err != nil {
+		return out, err
+	}
 	var lost int
 	err = c.store.Transact(ctx, func(tx *store.Tx) error {
 		old, ok := tx.Nodes[from.node]
@@ -53,6 +56,7 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 		} else { // a restored broker that has not run before
 			nameRestoredDisk(tx, from)
 		}
+		tx.RaiseFormat(c.firstFormat(tx.State, &r), 0)
 		c.brokersChanged(tx)
 		n := store.Node{Node: r.Node, Registered: tx.Now(), Draining: ok && old.Draining, Formats: r.Formats}
 		if old.ID != "" {

@@ -36,16 +36,18 @@ func (c *Coordinator) CatalogHistory(ctx context.Context, version uint64, tag st
 	return c.store.History(ctx, store.Head{Version: version, Tag: tag})
 }
 
-// ReportStandby stores a report, unless the stored one is recent and similar.
-func (c *Coordinator) ReportStandby(ctx context.Context, name string, r control.StandbyReport) error {
+// ReportStandby stores a report, unless the stored one is recent and similar. maxFormat is the standby's
+// [control.MaxFormatHeader], or zero.
+func (c *Coordinator) ReportStandby(ctx context.Context, name string, r control.StandbyReport, maxFormat control.Format) error {
 	r.Stopped = max(r.Stopped, len(r.StoppedShards))
 	var heard heardReport
 	err := c.store.Transact(ctx, func(tx *store.Tx) error {
 		record, known := tx.Standbys.Of("")[name]
-		heard = heardReport{StandbyReport: r, ReportedAt: tx.Now(), rowVersion: record.Version}
+		heard = heardReport{StandbyReport: r, ReportedAt: tx.Now(), MaxFormat: maxFormat, rowVersion: record.Version}
 		switch {
 		case !known && len(tx.Standbys.Of("")) >= maxStandbys:
 			return code.New(code.TooMany, "there can be at most %d standbys: run `margay standby forget`", maxStandbys).WithClass(code.ClassFatal)
+		case record.Spec.MaxFormat != maxFormat: // any instance may be asked to raise the version
 		case known && tx.Now().Sub(record.Spec.ReportedAt).Abs() < standbyRefresh && similar(record.Spec.StandbyReport, r):
 			return nil
 		}

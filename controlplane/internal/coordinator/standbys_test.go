@@ -24,7 +24,7 @@ func (r *rig) expectStandby(state, warning string) {
 
 func TestStandbyThatIsSilentStoppedOrBehindIsAWarning(t *testing.T) {
 	withRig(t, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
-		report := func(s control.StandbyReport) { r.must(r.ReportStandby(r.ctx, "b", s)) }
+		report := func(s control.StandbyReport) { r.must(r.ReportStandby(r.ctx, "b", s, 0)) }
 		before := r.store.Head().Version
 		for range 24 {
 			report(control.StandbyReport{LagSeconds: 0.2})
@@ -48,9 +48,9 @@ func TestStandbyThatIsSilentStoppedOrBehindIsAWarning(t *testing.T) {
 		r.refused(r.ForgetStandby(r.ctx, "b"), code.NotFound, "no standby")
 
 		for i := range maxStandbys {
-			r.must(r.ReportStandby(r.ctx, fmt.Sprint("s", i), control.StandbyReport{}))
+			r.must(r.ReportStandby(r.ctx, fmt.Sprint("s", i), control.StandbyReport{}, 0))
 		}
-		r.refused(r.ReportStandby(r.ctx, "b", control.StandbyReport{}), code.TooMany, "at most")
+		r.refused(r.ReportStandby(r.ctx, "b", control.StandbyReport{}, 0), code.TooMany, "at most")
 	})
 }
 
@@ -68,7 +68,7 @@ func TestLagIncludesTheAgeOfAnOverdueReport(t *testing.T) {
 			}
 		}
 		report := func(c *Coordinator) {
-			r.must(c.ReportStandby(r.ctx, "b", control.StandbyReport{LagSeconds: 0.5}))
+			r.must(c.ReportStandby(r.ctx, "b", control.StandbyReport{LagSeconds: 0.5}, 0))
 			time.Sleep(control.StandbyReportInterval)
 		}
 		for range 12 { // the last stored report is the ninth

@@ -19,8 +19,16 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Run migrates a catalog, or gives an empty one its version. It writes nothing if the catalog is up to date,
-// or belongs to another cluster.
+// Start gives the catalog of a new single node its version.
+func Start(ctx context.Context, s *store.Store, version control.Format) error {
+	return s.Transact(ctx, func(tx *store.Tx) error {
+		tx.RaiseFormat(version, 0)
+		return nil
+	})
+}
+
+// Run migrates a catalog. It gives an empty one the lowest version, because that may replace the lost catalog
+// of an upgraded cluster. It writes nothing if the catalog is up to date, or belongs to another cluster.
 func Run(ctx context.Context, s *store.Store, cluster string) error {
 	err := s.Transact(ctx, func(tx *store.Tx) error {
 		if err := tx.CheckCluster(cluster); err != nil {

@@ -275,4 +275,6 @@ const kindStandby = "standby"
 type Standby struct {
 	control.StandbyReport
 	ReportedAt time.Time `json:"reported_at"`
+	// MaxFormat is the highest format version that the standby supports. It is zero for release 0.14.
+	MaxFormat control.Format `json:"max_format,omitempty"`
 }

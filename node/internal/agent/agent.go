@@ -45,6 +45,8 @@ type Config struct {
 	Volume string
 	// Formats is the broker's range of format versions.
 	Formats control.FormatRange
+	// NewDirectory is [brokerapi.Registration.NewDirectory].
+	NewDirectory bool
 	// FollowKeys makes the agent keep a copy of the hashed API keys, for [Agent.KeyClaims].
 	FollowKeys bool
 	// HostsInstance is set if an instance runs in the broker's process. The two are then cut off from the

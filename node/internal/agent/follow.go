@@ -41,7 +41,7 @@ func (a *Agent) resolve(ctx context.Context, in *instance, err error) error {
 }
 
 func (a *Agent) register(ctx context.Context, in *instance) error {
-	r := brokerapi.Registration{Node: a.cfg.Node, Formats: a.cfg.Formats}
+	r := brokerapi.Registration{Node: a.cfg.Node, Formats: a.cfg.Formats, NewDirectory: a.cfg.NewDirectory}
 	for range 2 {
 		var out brokerapi.Registered
 		err := a.call(ctx, in, brokerapi.RegisterPath, a.catalog.position(), r, &out)

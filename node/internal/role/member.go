@@ -270,6 +270,7 @@ func (m *Member) registration(self brokerapi.Node) agent.Config {
 	cfg.Stored = n.StoredShards
 	cfg.Wall = n.Config.Wall
 	cfg.RecordedFormat = n.RecordedFormat
+	cfg.NewDirectory = n.Fresh
 	cfg.Spool = func() agent.Spool { return n.Audit }
 	if m.onRealDisk {
 		cfg.Volume = datadir.Volume(n.Config.Dir)

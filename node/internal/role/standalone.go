@@ -119,27 +119,30 @@ func (s *Standalone) Open(ctx context.Context, cfg *broker.Config, _ *[32]byte) 
 		KeepIdle:   true,
 	}
 	plane := controlplane.Config{
-		Dir:            datadir.Control(n.Config.Dir),
-		Node:           n.ID.Node,
-		Cluster:        n.ID.Cluster,
-		Address:        n.Address,
-		Hosts:          n.Config.CertificateHosts(),
-		Wall:           n.Config.Wall,
-		Logger:         n.Config.Logger,
-		Level:          n.Config.Level,
-		Status:         n.Status,
-		Stored:         n.StoredShards,
-		DataPlane:      s.broker,
-		AwaitBroker:    s.awaitApplied,
-		BrokerTime:     s.brokerTime,
-		ReadOnly:       s.readOnly,
-		Measure:        s.measure,
-		Unwell:         s.unwell,
-		MaxFormat:      n.Config.MaxFormat,
-		Tier:           n.Tier.Examine,
-		StoreJobs:      n.Tier.StoreJob,
-		PrivateTier:    n.Tier.Private(),
-		RecordedFormat: n.RecordedFormat(),
+		Dir:          datadir.Control(n.Config.Dir),
+		Node:         n.ID.Node,
+		Cluster:      n.ID.Cluster,
+		Address:      n.Address,
+		Hosts:        n.Config.CertificateHosts(),
+		Wall:         n.Config.Wall,
+		Logger:       n.Config.Logger,
+		Level:        n.Config.Level,
+		Status:       n.Status,
+		Stored:       n.StoredShards,
+		DataPlane:    s.broker,
+		AwaitBroker:  s.awaitApplied,
+		BrokerTime:   s.brokerTime,
+		ReadOnly:     s.readOnly,
+		Measure:      s.measure,
+		Unwell:       s.unwell,
+		MaxFormat:    n.Config.MaxFormat,
+		Tier:         n.Tier.Examine,
+		StoreJobs:    n.Tier.StoreJob,
+		PrivateTier:  n.Tier.Private(),
+		OlderClients: s.olderClients,
+	}
+	if !n.Fresh {
+		plane.RecordedFormat = n.RecordedFormat()
 	}
 	if s.cfg.MemberAddress != nil {
 		plane.MemberAddress = s.cfg.MemberAddress
@@ -203,6 +206,13 @@ func (s *Standalone) readOnly() uint64 {
 		return 0
 	}
 	return s.node.Broker.Heartbeat().ReadOnly
+}
+
+func (s *Standalone) olderClients() []string {
+	if !s.running.Load() {
+		return nil
+	}
+	return s.node.Broker.Heartbeat().OlderClients
 }
 
 func (s *Standalone) measure(ctx context.Context, order brokerapi.MeasureOrder) *brokerapi.Measurements {

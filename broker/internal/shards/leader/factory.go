@@ -61,6 +61,8 @@ type Factory struct {
 
 	// ReadOnly is the latest order, or nil if there has been none. Shards apply it in their next round.
 	ReadOnly atomic.Pointer[control.ReadOnly]
+	// SharedIDs is [shard.Config.SharedIDs]. An open shard applies it after its next [Loop.Update].
+	SharedIDs atomic.Bool
 
 	hot      hot.Batches
 	shared   shared
@@ -160,7 +162,7 @@ func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, cfg Config) *Loo
 	if store.Runner.Simulated() {
 		s.inbox.simulated = s.core
 	}
-	return &Loop{Shard: s, factory: f, latest: l}
+	return &Loop{Shard: s, factory: f, latest: l, sharedIDs: s.cfg.SharedIDs}
 }
 
 // config returns the core's configuration for a log's settings.
@@ -175,7 +177,7 @@ func (f *Factory) config(l *control.Log, generation uint64) shard.Config {
 		Unmatched: unmatchedOf(l), Importing: l.Importing(), SkipTo: l.SkipTo,
 	}
 	c.Shards = uint32(max(l.Shards, l.NextShards)) // the existing shards give way before the new ones deliver
-	c.GroupMemory = f.GroupMemory
+	c.GroupMemory, c.SharedIDs = f.GroupMemory, f.SharedIDs.Load()
 	f.Limits.Apply(&c)
 	switch l.Fsync {
 	case control.FsyncInterval:

@@ -42,10 +42,11 @@ import (
 //     last flushed length.
 type Loop struct {
 	*Shard
-	factory *Factory
-	latest  *control.Log // settings last passed to [Loop.Update]
-	mode    readOnlyMode
-	sealed  *storage.CorruptError // damage that is known to be in a sealed segment
+	factory   *Factory
+	latest    *control.Log // settings last passed to [Loop.Update]
+	sharedIDs bool         // [Factory.SharedIDs] at that time
+	mode      readOnlyMode
+	sealed    *storage.CorruptError // damage that is known to be in a sealed segment
 }
 
 // Round is the work that a shard takes from its inbox at once. It is valid until the next one.

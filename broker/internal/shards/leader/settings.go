@@ -22,10 +22,11 @@ func MustReopen(old, l *control.Log) bool { return old.Keep != l.Keep || old.Sto
 // Update passes changed settings to the shard, which applies them before its next request. It ignores
 // those for which the shard must reopen. Any goroutine may call it, but only one at a time.
 func (s *Loop) Update(l *control.Log) {
-	if MustReopen(s.latest, l) || *s.latest == *l {
+	sharedIDs := s.factory.SharedIDs.Load()
+	if MustReopen(s.latest, l) || (*s.latest == *l && s.sharedIDs == sharedIDs) {
 		return
 	}
-	s.latest = l
+	s.latest, s.sharedIDs = l, sharedIDs
 	s.describer.Settings.Store(l)
 	s.settings.Store(&shardSettings{core: s.factory.config(l, s.cfg.Generation), fsyncInterval: l.FsyncInterval})
 	s.inbox.kick()
