@@ -13,16 +13,28 @@ import (
 // This file finds the new messages that no group selects, for a queue's rule. It goes by uncommitted groups
 // too, which is safe because their rollback also removes every later batch.
 
+// Selects reports whether a group would receive a message with a key, if that were appended at an offset.
+func (s *Groups) Selects(offset uint64, key []byte) bool {
+	if s.selectAll() {
+		return true
+	}
+	g, _ := s.env.router.selecting(offset, key)
+	return g != nil
+}
+
+// selectAll reports whether a group has no filter.
+func (s *Groups) selectAll() bool { return s.Len() > s.env.router.filtered }
+
 // unselected yields the index and the key of each record that no group would receive, if a batch were appended
 // at an offset. The key aliases the batch.
 func (s *Groups) unselected(b batch.Batch, offset uint64) iter.Seq2[uint64, []byte] {
 	return func(yield func(uint64, []byte) bool) {
-		if s.Len() > s.env.router.filtered { // a group without a filter selects them all
+		if s.selectAll() {
 			return
 		}
 		var m batch.Meta
 		for metas, i := b.Metas(), uint64(0); nextMeta(metas, &m); i++ {
-			if g, _ := s.env.router.selecting(offset+i, m.Key); g == nil && !yield(i, m.Key) {
+			if !s.Selects(offset+i, m.Key) && !yield(i, m.Key) {
 				return
 			}
 		}

@@ -107,7 +107,7 @@ func importedBatch(f *wire.Import, limits batch.Limits) (batch.Batch, error) {
 	if err != nil {
 		return nil, batchError(err)
 	}
-	if b.ProducerID() != 0 || b.DedupID() != nil || b.HasSettlement() || b.Scheduled() {
+	if b.ProducerID() != 0 || b.HasIDs() || b.HasSettlement() || b.Scheduled() {
 		return nil, code.New(code.BadRequest, "an imported batch cannot have a producer, a dedup id, a settlement, a delay, a TTL or a priority")
 	}
 	return b, nil

@@ -13,6 +13,7 @@ import (
 	"margay.dev/broker/internal/delivery/queue"
 	"margay.dev/broker/stream"
 	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -39,6 +40,18 @@ func outcomeOf(err error) outcome {
 		return fatal
 	default:
 		return unknown
+	}
+}
+
+// outcomeOfFate returns the outcome of a record that has lost in an independent batch.
+func outcomeOfFate(fate batch.Fate) outcome {
+	switch fate {
+	case batch.FateDuplicate:
+		return duplicate
+	case batch.FateForgotten:
+		return unknown
+	default:
+		return fatal
 	}
 }
 

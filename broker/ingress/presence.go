@@ -69,7 +69,7 @@ func (l *lane) mayLast(f *wire.SetLast) (*host.Shard, error) {
 	switch {
 	case err != nil:
 		return nil, batchError(err)
-	case b.Count() != 1 || b.ProducerID() != f.ID || b.ProducerSequence() != 1 || b.DedupID() != nil || b.HasSettlement():
+	case b.Count() != 1 || b.ProducerID() != f.ID || b.ProducerSequence() != 1 || b.HasIDs() || b.HasSettlement():
 		return nil, code.New(code.BadRequest, "a last will must be a batch of one record with the session id "+
 			"as producer id, sequence 1, no dedup id and no settlement")
 	}

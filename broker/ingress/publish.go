@@ -5,6 +5,7 @@ package ingress
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"margay.dev/broker/group"
@@ -93,7 +94,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	moved := readsKeys && keysMoved(logOf(m, f.Log)) // likewise, and if it is tiered
 	if readsKeys && !moved && !s.Tiered() && s.Placement() == shard.PlacementUnknown {
 		if err := l.requireHome(ctx, s, shard.NoConditions); err != nil {
-			return err
+			return blameCondition(&f, b, err)
 		}
 	}
 	checksKeys := features.Has(wire.FeatureKafkaProducers) && s.PlacementTracker().Reviewed()
@@ -152,6 +153,15 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	return nil
 }
 
+// blameCondition adds the index of a record with a condition to the refusal of an independent batch that also has
+// other records. The client then resends those.
+func blameCondition(f *wire.Publish, b batch.Batch, err error) error {
+	if !f.Independent || len(f.Conditions) == 0 {
+		return err
+	}
+	return blame(code.From(err), uint64(f.Conditions[0].Record), len(f.Conditions) < b.Count())
+}
+
 // needsFence reports whether the shard must send a refusal, because it ends a write that is in doubt. A
 // client waits out other refusals. The shard stages a transaction's batch without looking at a refusal.
 func needsFence(f *wire.Publish, refusal *code.Error) bool {
@@ -207,19 +217,30 @@ func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bo
 
 // account counts a publish that its shard has responded to.
 func (l *lane) account(r *host.Request, ack shard.Ack, err *code.Error) {
-	o := stored
+	m := l.conn.srv.metrics
+	o, records := stored, r.Publish.Batch.Count() // without the losers if the shard has stored the winners
 	switch {
-	case r.Publish.Probe != 0 && !ack.Duplicate: // the publish itself follows
+	case r.Publish.Probe != 0 && !r.Publish.Independent && !ack.Duplicate: // the publish itself follows
 		return
 	case err != nil:
 		o = outcomeOf(err)
+	case ack.Refusal != nil:
+		o = outcomeOf(ack.Refusal)
+		m.error(ack.Refusal.Code)
 	case ack.Duplicate:
 		o = duplicate
+	case r.Publish.Probe != 0: // the inquiry about a batch that had no winner
+		o = fatal
 	}
-	m := l.conn.srv.metrics
-	m.published(o, r.Publish.Batch.Count(), len(r.Buffer), r.Began)
+	if o != stored {
+		records -= len(ack.Losers)
+	}
+	for _, x := range ack.Losers {
+		m.records[outcomeOfFate(x.Fate)].Inc()
+	}
+	m.published(o, records, len(r.Buffer), r.Began)
 	if o == stored && !r.System {
-		m.userRecords.Add(float64(r.Publish.Batch.Count()))
+		m.userRecords.Add(float64(records))
 		m.userBytes.Add(float64(len(r.Buffer)))
 	}
 }
@@ -287,9 +308,11 @@ func (c *Config) batchLimits(features wire.Features) batch.Limits {
 // wall only if the frame has a timeout.
 func ShardPublish(f *wire.Publish, b batch.Batch, wall func() time.Time) shard.Publish {
 	p := shard.Publish{Batch: b, Previous: f.Previous, Passable: f.Passable, Attempt: f.Attempt, Level: shard.AckLevel(f.Ack)}
+	p.Independent = f.Independent
 	p.External, p.Doubt, p.Probe = f.External.IsSet(), time.Duration(f.External.DoubtMs)*time.Millisecond, f.Probe
 	p.FenceCopies = p.External && (f.Previous == wire.FenceCopies || f.Previous == wire.SlowOriginalFenceCopies)
 	p.SlowOriginal = p.External && (f.Previous == wire.SlowOriginal || f.Previous == wire.SlowOriginalFenceCopies)
+	p.Conditions = slices.Grow(p.Conditions, len(f.Conditions))
 	for _, x := range f.Conditions {
 		p.Conditions = append(p.Conditions, shard.Condition{Record: int(x.Record), Version: x.Version, Generation: x.Generation})
 	}
@@ -307,6 +330,13 @@ func Published(ack shard.Ack) wire.Published {
 	f := wire.Published{
 		BaseOffset: ack.BaseOffset, Generation: ack.Generation, AppendTime: ack.AppendTime, Count: ack.Count, Replicas: ack.Replicas,
 		Sums: ack.Sums,
+	}
+	f.Losers = slices.Grow(f.Losers, len(ack.Losers))
+	for _, x := range ack.Losers {
+		f.Losers = append(f.Losers, wire.Loser(x))
+	}
+	if ack.Refusal != nil {
+		f.Refusal = wire.NewError(ack.Refusal)
 	}
 	if ack.Flushed {
 		f.Reached |= wire.ReachedFlushed

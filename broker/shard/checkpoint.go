@@ -58,10 +58,7 @@ func (c *Core) Replay(b batch.Batch) error {
 	if b.HasOffsets() {
 		external := c.externals.remember(b, b.BaseOffset())
 		if id := b.ProducerID(); id != 0 && !external && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) && !c.schedules.advancedBy(b) {
-			c.producers.store(id, stored{
-				sequence: b.ProducerSequence(), base: b.BaseOffset(), count: uint32(b.Count()),
-				appendTime: b.AppendTime(), generation: b.Generation(),
-			}, b.BaseOffset())
+			c.producers.store(id, storedOf(b), b.BaseOffset())
 		}
 		c.dedups.remember(b)
 		if x, ok, err := b.Settlement(); err != nil {
@@ -138,6 +135,8 @@ func (c *Core) replayControl(b batch.Batch) error {
 			} else if isFork := c.log.fork.replay(e); !isFork {
 				c.producers.load(e)
 			}
+		case batch.ProducerFates:
+			c.producers.loadFates(e)
 		case batch.KafkaProducer:
 			c.producers.loadEpoch(e)
 		case batch.Placement:

@@ -157,10 +157,7 @@ func (t *externals) remember(b batch.Batch, ceiling uint64) bool {
 	for len(p.window) >= ProducerWindow && p.window[0].base < ceiling {
 		p.window = p.window[1:]
 	}
-	p.window = append(p.window, stored{
-		sequence: b.ProducerSequence(), base: b.BaseOffset(), count: uint32(b.Count()),
-		appendTime: b.AppendTime(), generation: b.Generation(),
-	})
+	p.window = append(p.window, storedOf(b))
 	p.highest = max(p.highest, b.ProducerSequence())
 	return true
 }
@@ -229,9 +226,7 @@ func (t *externals) entries() []batch.Entry {
 		p := t.byID[id]
 		e := batch.ExternalProducer{ID: id, LastSequence: p.highest, Generation: p.newest().generation, LastAppend: p.newest().appendTime}
 		for _, s := range p.window {
-			e.Window = append(e.Window, batch.Stored{
-				Sequence: s.sequence, BaseOffset: s.base, Count: s.count, AppendTime: s.appendTime, Generation: s.generation,
-			})
+			e.Window = append(e.Window, s.row())
 		}
 		out = append(out, e)
 	}
@@ -247,7 +242,7 @@ func (t *externals) load(e batch.ExternalProducer) {
 	t.forgotAt = max(t.forgotAt, e.LastAppend)
 	window := make([]stored, len(e.Window))
 	for i, s := range e.Window {
-		window[i] = stored{sequence: s.Sequence, base: s.BaseOffset, count: s.Count, appendTime: s.AppendTime, generation: s.Generation}
+		window[i] = storedIn(s)
 	}
 	t.set(e.ID, window)
 }

@@ -298,59 +298,6 @@ func (k *keys) setMemory(now int64, ev KeyRoom) {
 	}
 }
 
-// admit refuses a publish that would add more keys than a cache may hold. Overwrites and
-// deletions are accepted. If expired keys are in the way, the refusal is retryable.
-func (k *keys) admit(now int64, b batch.Batch) *code.Error {
-	switch {
-	case !k.cfg.KeepNewest:
-		return nil
-	case !k.ready() && len(k.since)+k.pending.len() < k.cfg.MaxKeys:
-		return nil
-	case !k.ready():
-		return code.New(code.Opening, "the shard is still building its key index, and %d new keys are waiting", len(k.since)).Retry(keysSoon)
-	}
-	freeKeys := k.cfg.MaxKeys - k.index.Len() - (k.pending.len() - k.pending.tombstones)
-	if k.errFull != nil {
-		freeKeys = 0
-	}
-	if b.Count() <= freeKeys {
-		return nil
-	}
-	excess, first := k.excess(b, freeKeys)
-	switch {
-	case excess == 0:
-		return nil
-	case k.errFull != nil:
-		refusal := *k.errFull
-		return refusal.With(code.DetailIndex, first)
-	case k.sweepFrees(now, excess):
-		return errStillSweeping()
-	}
-	return code.New(code.TooMany, "the shard has reached max_keys, its limit of %d keys: delete keys or raise the limit", k.cfg.MaxKeys).
-		With(code.DetailLimit, uint64(k.cfg.MaxKeys)).With(code.DetailIndex, first).WithClass(code.ClassFatal) // retrying does not help
-}
-
-// excess returns the number of keys that must go before a batch's new keys fit, and the index of the first
-// record that does not fit. freeKeys may be negative.
-func (k *keys) excess(b batch.Batch, freeKeys int) (excess int, first uint64) {
-	var m batch.Meta
-	for metas, i := b.Metas(), uint64(0); ; i++ {
-		if ok, _ := metas.Next(&m); !ok { // the batch was validated on arrival
-			return excess, first
-		}
-		if !k.addsKey(&m) {
-			continue
-		}
-		if freeKeys--; freeKeys >= 0 {
-			continue
-		}
-		if excess == 0 {
-			first = i
-		}
-		excess = -freeKeys
-	}
-}
-
 // GenerationAt is the generation of the last batch below a sequence; 0 when the shard does not remember it.
 func (c *Core) GenerationAt(sequence uint64) uint64 { return c.log.gens.at(sequence) }
 

@@ -18,6 +18,36 @@ type stored struct {
 	count      uint32
 	appendTime int64
 	generation uint64
+	fates      batch.Fates // empty unless the batch was independent and had losers
+}
+
+// storedOf returns the position of an appended batch.
+func storedOf(b batch.Batch) stored {
+	return stored{
+		sequence: b.ProducerSequence(), base: b.BaseOffset(), count: uint32(b.Count()),
+		appendTime: b.AppendTime(), generation: b.Generation(), fates: b.Fates(),
+	}
+}
+
+// storedIn returns the position in a checkpoint's row.
+func storedIn(row batch.Stored) stored {
+	return stored{
+		sequence: row.Sequence, base: row.BaseOffset, count: row.Count,
+		appendTime: row.AppendTime, generation: row.Generation, fates: row.Fates,
+	}
+}
+
+// row is the inverse of [storedIn].
+func (s *stored) row() batch.Stored {
+	return batch.Stored{
+		Sequence: s.sequence, BaseOffset: s.base, Count: s.count,
+		AppendTime: s.appendTime, Generation: s.generation, Fates: s.fates,
+	}
+}
+
+// ack returns the acknowledgement of a duplicate, which must wait for the original's commit.
+func (s *stored) ack() Ack {
+	return Ack{BaseOffset: s.base, Generation: s.generation, AppendTime: s.appendTime, Count: s.count, Committed: true, Duplicate: true}
 }
 
 // producer remembers a producer's newest batches, including pending ones, because a retry can
@@ -77,8 +107,8 @@ func (t *producers) check(publish *Publish, now int64) (*stored, *code.Error) {
 	if publish.RetryWindow > 0 {
 		window = window[max(len(window)-publish.RetryWindow, 0):]
 	}
-	if i, ok := slices.BinarySearchFunc(window, seq, func(s stored, want uint64) int { return cmpUint(s.sequence, want) }); ok {
-		return &window[i], nil
+	if was := findSequence(window, seq); was != nil {
+		return was, nil
 	}
 	err := code.New(code.OutOfOrder, "producer sequence %d claims to follow %d, but the last stored sequence is %d", seq, previous, last).
 		With(code.DetailLastSequence, last)
@@ -87,6 +117,15 @@ func (t *producers) check(publish *Publish, now int64) (*stored, *code.Error) {
 		return nil, err.WithClass(code.ClassUnknown)
 	}
 	return nil, err
+}
+
+// findSequence returns the batch of a window that has a producer sequence, or nil.
+func findSequence(window []stored, sequence uint64) *stored {
+	i, ok := slices.BinarySearchFunc(window, sequence, func(s stored, want uint64) int { return cmpUint(s.sequence, want) })
+	if !ok {
+		return nil
+	}
+	return &window[i]
 }
 
 // admit refuses a new producer if its kind has reached its limit. The kinds have separate limits, so
@@ -277,11 +316,12 @@ func (t *producers) entries() []batch.Entry {
 		w = w[max(0, len(w)-ProducerWindow):]
 		e := batch.Producer{ID: id, LastSequence: w[len(w)-1].sequence, Generation: w[len(w)-1].generation, LastAppend: w[len(w)-1].appendTime}
 		for _, s := range w {
-			e.Window = append(e.Window, batch.Stored{
-				Sequence: s.sequence, BaseOffset: s.base, Count: s.count, AppendTime: s.appendTime, Generation: s.generation,
-			})
+			e.Window = append(e.Window, s.row())
 		}
 		out = append(out, e)
+		if fates, ok := e.Fates(); ok {
+			out = append(out, fates)
+		}
 	}
 	return out
 }
@@ -295,14 +335,26 @@ func (t *producers) load(e batch.Producer) {
 	}
 	p := t.add(e.ID)
 	for _, s := range e.Window {
-		p.window = append(p.window, stored{
-			sequence: s.Sequence, base: s.BaseOffset, count: s.Count, appendTime: s.AppendTime, generation: s.Generation,
-		})
+		p.window = append(p.window, storedIn(s))
 	}
 }
 
-// A duplicate or a conflict ends a batch without storing it. Its producer's later batches are usually in
-// flight already, and name it as their predecessor. The leader therefore lets them pass:
+// loadFates applies the entry that follows that of a producer with losers.
+func (t *producers) loadFates(e batch.ProducerFates) {
+	p := t.byID[e.ID]
+	if p == nil { // a repair has removed its entry
+		return
+	}
+	for _, row := range e.Rows {
+		if s := findSequence(p.window, row.Sequence); s != nil {
+			s.fates = row.Fates
+		}
+	}
+}
+
+// A duplicate or a conflict ends a batch without storing it, and so does an independent batch without a winner. Its
+// producer's later batches are usually in flight already, and name it as their predecessor. The leader therefore lets
+// them pass:
 //
 //  1. The leader remembers the producer's highest sequence that ended in that way, if the publish is
 //     [Publish.Passable]. That batch has named a predecessor that is stored or has ended, so the same holds

@@ -50,10 +50,18 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 			c.replies.refuseAfter(p, c.producers.decidedBy(p), err, eff)
 			return
 		}
+		if was != nil && was.fates != "" {
+			c.repeatLosers(now, p, was, eff)
+			return
+		}
 		if was != nil {
 			c.replies.duplicate(p, was, eff)
 			return
 		}
+	}
+	if p.Independent {
+		c.publishIndependent(now, p, eff)
+		return
 	}
 	if answered, duplicate := c.dedups.seenBefore(now, p, eff); answered {
 		if duplicate {
@@ -65,27 +73,9 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: c.dedups.probes.missed(c.log.at(now), p.Probe, c.cfg.DedupWindow)})
 		return
 	}
-	if c.log.readOnly != nil { // after the checks for retries, and before the fence, which appends
-		c.replies.refuseAfter(p, 0, c.log.readOnly, eff)
-		return
-	}
-	if err := c.cfg.checkWriter(); err != nil {
+	if err := c.checkWritable(now, p, eff); err != nil {
 		c.replies.refuseAfter(p, 0, err, eff)
 		return
-	}
-	if err := cmp.Or(c.verdicts.fence(now, p, eff), p.Refusal); err != nil {
-		c.replies.refuseAfter(p, 0, err, eff)
-		return
-	}
-	if c.log.full && !c.keys.onlyDeletes(p) { // checked last, so that retries succeed on a full disk
-		c.replies.refuseAfter(p, 0, code.New(code.StorageFull, "storage is full: free space to resume publishing"), eff)
-		return
-	}
-	if !p.Batch.HasSettlement() {
-		if err := c.queue.checkFill(now, eff); err != nil {
-			c.replies.refuseAfter(p, 0, err, eff)
-			return
-		}
 	}
 	if err := c.checkPlacement(p); err != nil {
 		c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)
@@ -125,9 +115,9 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	}
 	if err := c.keys.admit(now, p.Batch); err != nil {
 		c.keys.listRefused(now, p, err)
-		dependsOn := c.log.ceiling
-		if err.Class == code.ClassFatal && c.keys.pending.len() > 0 {
-			dependsOn = c.log.nextOffset // the keys that fill the shard may be rolled back
+		var dependsOn uint64
+		if err.Class == code.ClassFatal {
+			dependsOn = c.keys.fullUntil()
 		}
 		c.verdicts.fenceCopies(now, p, err, eff)
 		c.replies.refuseAfter(p, dependsOn, err, eff)
@@ -142,7 +132,28 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		return
 	}
 	c.keys.sums.note(counters)
-	c.appendRecords(now, p, accepted{sums, settled, calls}, eff)
+	c.appendRecords(now, p, accepted{sums: sums, settled: settled, calls: calls}, eff)
+}
+
+// checkWritable fences a publish's earlier attempts, and returns an error if the shard takes no records at present.
+// It must follow the checks for retries and duplicates, which succeed even then.
+func (c *Core) checkWritable(now int64, p *Publish, eff *Effects) *code.Error {
+	if c.log.readOnly != nil { // before the fence, which appends
+		return c.log.readOnly
+	}
+	if err := c.cfg.checkWriter(); err != nil {
+		return err
+	}
+	if err := cmp.Or(c.verdicts.fence(now, p, eff), p.Refusal); err != nil {
+		return err
+	}
+	if c.log.full && !c.keys.onlyDeletes(p) {
+		return code.New(code.StorageFull, "storage is full: free space to resume publishing")
+	}
+	if !p.Batch.HasSettlement() {
+		return c.queue.checkFill(now, eff)
+	}
+	return nil
 }
 
 // refuseCalls responds once the groups that the refusal depends on are committed.
@@ -160,6 +171,7 @@ type accepted struct {
 	sums    []int64
 	settled *batch.Settlement
 	calls   []batch.Call
+	losers  []Loser
 }
 
 // admit validates a publish against the log's settings.
@@ -180,7 +192,7 @@ func (c *Core) admit(p *Publish) *code.Error {
 		return code.New(code.TooLarge, "a batch of %d bytes exceeds the size limit for a cache", p.Batch.Size()).
 			With(code.DetailLimit, batch.MaxBatch-batch.MaxOrigin)
 	}
-	if err := c.checkReviewed(p); err != nil {
+	if err := cmp.Or(c.checkIndependent(p), c.checkReviewed(p)); err != nil {
 		return err
 	}
 	return c.log.checkHeld(p.Batch)
@@ -206,15 +218,15 @@ func (c *Core) appendRecords(now int64, p *Publish, x accepted, eff *Effects) {
 	if level == AckDefault {
 		level = c.cfg.Rule
 	}
-	e := entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: x.sums, waiting: true}
+	if len(x.losers) > 0 {
+		level = AckQuorum // never acknowledged early, because a rollback would make the losers' outcomes false
+	}
+	e := entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: x.sums, losers: x.losers, waiting: true}
 	c.log.appendFrom(now, c.cfg.Cleanup.originOf(p), e, eff)
 	c.replies.watch(p.Deadline)
 	external := c.externals.remember(p.Batch, c.log.ceiling)
 	if id := p.Batch.ProducerID(); id != 0 && !external && !c.lasts.endedBy(p.Batch) && !c.slots.releasedBy(p.Batch) && !c.schedules.advancedBy(p.Batch) {
-		c.producers.store(id, stored{
-			sequence: p.Batch.ProducerSequence(), base: p.Batch.BaseOffset(), count: uint32(p.Batch.Count()),
-			appendTime: c.log.lastAppend, generation: c.cfg.Generation,
-		}, c.log.ceiling)
+		c.producers.store(id, storedOf(p.Batch), c.log.ceiling)
 	}
 	c.queue.fill.appended += int64(p.Batch.Size())
 	c.dedups.remember(p.Batch)

@@ -16,9 +16,7 @@ type responder struct {
 // a refusal.
 type retry struct {
 	dependsOn uint64 // sent once all offsets below this are committed
-	ack       Ack
-	err       *code.Error // instead of ack
-	to        any
+	response  Answer
 }
 
 // waiter is a response that is sent when a batch commits, or fails if it is rolled back.
@@ -30,7 +28,7 @@ type waiter struct {
 // respondAfter responds once the batch at sequence is committed.
 func (r *responder) respondAfter(sequence uint64, a Answer, eff *Effects) {
 	if sequence < r.log.mark {
-		eff.Answers = append(eff.Answers, a)
+		r.send(a, eff)
 		return
 	}
 	r.waiters = append(r.waiters, waiter{sequence, a})
@@ -44,7 +42,7 @@ func (r *responder) respondToWaiters(eff *Effects) {
 			rest = append(rest, w)
 			continue
 		}
-		eff.Answers = append(eff.Answers, w.response)
+		r.send(w.response, eff)
 	}
 	clear(r.waiters[len(rest):])
 	r.waiters = rest
@@ -67,7 +65,7 @@ func (r *responder) cutWaiters(at uint64, err *code.Error, eff *Effects) {
 // respondAfterPending responds once all currently pending batches are committed.
 func (r *responder) respondAfterPending(a Answer, eff *Effects) {
 	if r.log.length == 0 {
-		eff.Answers = append(eff.Answers, a)
+		r.send(a, eff)
 		return
 	}
 	r.respondAfter(r.log.length-1, a, eff)
@@ -79,26 +77,38 @@ func (r *responder) refuseAfter(p *Publish, dependsOn uint64, err *code.Error, e
 		r.refuseFenced(p, err, eff)
 		return
 	}
-	if dependsOn <= r.log.ceiling {
-		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
-		return
+	r.respondAfterOffsets(dependsOn, p.refused(err), eff)
+}
+
+// refused returns the response that fails a publish.
+func (p *Publish) refused(err *code.Error) Answer {
+	if len(p.losers) == 0 {
+		return Answer{To: p.To, Err: err}
 	}
-	r.retries = append(r.retries, retry{dependsOn: dependsOn, err: err, to: p.To})
+	return Answer{To: p.To, Ack: Ack{Committed: true, Losers: p.losers, Refusal: err}}
 }
 
 // duplicate acknowledges a retry with the position of the original, once that is committed.
 func (r *responder) duplicate(p *Publish, was *stored, eff *Effects) {
-	ack := Ack{
-		BaseOffset: was.base, Generation: was.generation, AppendTime: was.appendTime, Count: was.count,
-		Committed: true, Duplicate: true,
-	}
-	if was.base < r.log.ceiling {
-		// The original's sequence is not kept, so report what holds for every committed batch.
-		ack.Replicas, ack.Flushed = r.log.durable.copies(r.log.mark)
-		eff.Answers = append(eff.Answers, Answer{To: p.To, Ack: ack})
+	r.respondAfterOffsets(was.base+1, Answer{To: p.To, Ack: was.ack()}, eff)
+}
+
+// respondAfterOffsets responds once all offsets below dependsOn are committed.
+func (r *responder) respondAfterOffsets(dependsOn uint64, a Answer, eff *Effects) {
+	if dependsOn <= r.log.ceiling {
+		r.send(a, eff)
 		return
 	}
-	r.retries = append(r.retries, retry{dependsOn: was.base + 1, ack: ack, to: p.To})
+	r.retries = append(r.retries, retry{dependsOn, a})
+}
+
+// send releases a response whose dependencies are committed.
+func (r *responder) send(a Answer, eff *Effects) {
+	if a.Ack.Committed && a.Ack.Replicas == 0 {
+		// An original's sequence is not kept, so report what holds for every committed batch.
+		a.Ack.Replicas, a.Ack.Flushed = r.log.durable.copies(r.log.mark)
+	}
+	eff.Answers = append(eff.Answers, a)
 }
 
 // respondEarly acknowledges the publishes that asked for less than the log's rule and have reached
@@ -123,7 +133,7 @@ func (r *responder) ack(e *entry, committed bool) Ack {
 	replicas, flushed := r.log.durable.copies(b.Sequence() + 1)
 	return Ack{
 		BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: b.AppendTime(), Count: uint32(b.Count()),
-		Replicas: replicas, Flushed: flushed, Committed: committed, Sums: e.sums,
+		Replicas: replicas, Flushed: flushed, Committed: committed, Sums: e.sums, Losers: e.losers,
 	}
 }
 
@@ -134,10 +144,7 @@ func (r *responder) respondToRetries(eff *Effects) {
 			rest = append(rest, x)
 			continue
 		}
-		if x.err == nil {
-			x.ack.Replicas, x.ack.Flushed = r.log.durable.copies(r.log.mark)
-		}
-		eff.Answers = append(eff.Answers, Answer{To: x.to, Ack: x.ack, Err: x.err})
+		r.send(x.response, eff)
 	}
 	clear(r.retries[len(rest):])
 	r.retries = rest
@@ -180,7 +187,7 @@ func (r *responder) fail(at uint64, err *code.Error, eff *Effects) {
 			rest = append(rest, x)
 			continue
 		}
-		eff.Answers = append(eff.Answers, Answer{To: x.to, Err: err})
+		eff.Answers = append(eff.Answers, Answer{To: x.response.To, Err: err})
 	}
 	clear(r.retries[len(rest):])
 	r.retries = rest

@@ -63,6 +63,7 @@ type entry struct {
 	level    AckLevel
 	deadline int64        // deadline, 0 for none
 	sums     []int64      // for Ack.Sums
+	losers   []Loser      // for Ack.Losers
 	waiting  bool         // the response has not been sent
 	before   segmentStats // sequencer.segment before this batch, for a rollback
 	needed   bool         // sequencer.needsCheckpoint before this batch

@@ -60,6 +60,8 @@ type Publish struct {
 	// Passable lets the producer's later batches follow this one if it is a duplicate or a conflict; see
 	// [producers.pass].
 	Passable bool
+	// Independent gives each record its own outcome; see independent.go. It requires [Config.SharedIDs].
+	Independent bool
 	// RetryWindow is how many of the producer's newest batches this one may repeat. Zero means
 	// [ProducerWindow].
 	RetryWindow int
@@ -92,7 +94,7 @@ type Publish struct {
 	KeysChecked bool
 	// KeysMoved is set if shards were added to the log, so that this one may lack a key's newest record.
 	KeysMoved bool
-	// Conditions must all hold, or nothing is stored. They are sorted by record index.
+	// Conditions must all hold, or nothing is stored, unless Independent is set. They are sorted by record index.
 	Conditions []Condition
 	// Derives lists the records to compute from their keys' values, sorted by record index. The
 	// core then replaces Batch, keeping its producer ID and sequence, and sets Derived.
@@ -106,7 +108,8 @@ type Publish struct {
 	Deadline int64 // us; 0 for none
 	To       any   // opaque; copied to Answer.To
 
-	fenced bool // a verdict, which may be pending, excludes all earlier attempts
+	fenced bool    // a verdict, which may be pending, excludes all earlier attempts
+	losers []Loser // outcomes to report with a refusal
 }
 
 // Ack acknowledges a stored batch.
@@ -120,6 +123,12 @@ type Ack struct {
 	Committed  bool
 	Duplicate  bool
 	Sums       []int64 // results of increments, in order; nil for a duplicate
+	// Losers lists the records of an independent batch that are not stored, in order. The other fields describe the
+	// winners. If there are none, Count is 0.
+	Losers []Loser
+	// Refusal, unless nil, is the error of an independent batch that stores nothing. It takes the place of
+	// [Answer.Err] if there are Losers to report.
+	Refusal *code.Error
 }
 
 // Answer is the single response to a request. Err is nil on success.

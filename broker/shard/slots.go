@@ -276,7 +276,7 @@ func (t *slots) check(p *Publish, s *batch.Slot, known bool) (*batch.Stored, *co
 // admitBatch applies the shard's limits, because the release cannot refuse a batch.
 func (t *slots) admitBatch(now int64, p *Publish) *code.Error {
 	switch {
-	case len(p.Conditions)+len(p.Derives) > 0 || p.Batch.HasSettlement() || p.Batch.DedupID() != nil:
+	case len(p.Conditions)+len(p.Derives) > 0 || p.Batch.HasSettlement() || p.Batch.HasIDs():
 		return code.New(code.BadRequest, "a batch of a transaction cannot have conditions, derived records, a settlement or a dedup id")
 	case p.Batch.Size() > batch.MaxStaged:
 		return code.New(code.TooLarge, "a batch of %d bytes exceeds the size limit for a transaction", p.Batch.Size()).

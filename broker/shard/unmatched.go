@@ -34,9 +34,13 @@ func (d *drops) cut(at uint64) {
 	}
 }
 
+func (q *groupDriver) refusesUnmatched() bool {
+	return q.cfg.KeepUnsettled && q.cfg.Unmatched == UnmatchedRefuse
+}
+
 // checkUnmatched returns why the queue's rule refuses a batch, or nil.
 func (q *groupDriver) checkUnmatched(b batch.Batch) *code.Error {
-	if !q.cfg.KeepUnsettled || q.cfg.Unmatched != UnmatchedRefuse {
+	if !q.refusesUnmatched() {
 		return nil
 	}
 	err := q.groups.CheckSelected(b, q.log.nextOffset)
@@ -50,10 +54,10 @@ func (q *groupDriver) checkUnmatched(b batch.Batch) *code.Error {
 // reports whether there are any. Such a batch usually follows a refused one. Its client can thus leave them out
 // of its resend, which would otherwise be refused too.
 func (q *groupDriver) listUnmatched(p *Publish, err *code.Error) bool {
-	refuses := q.cfg.KeepUnsettled && q.cfg.Unmatched == UnmatchedRefuse
 	outOfOrder := err.Code == code.OutOfOrder || err.Code == code.ProducerUnknown
-	// With the class unknown, the batch may be stored already. A call has refusals of its own.
-	if !refuses || !outOfOrder || err.Class == code.ClassUnknown || p.Call != nil {
+	// With the class unknown, the batch may be stored already. A call has refusals of its own. An independent
+	// batch is not refused for such records, and they may be duplicates.
+	if !q.refusesUnmatched() || !outOfOrder || err.Class == code.ClassUnknown || p.Call != nil || p.Independent {
 		return false
 	}
 	err.Details.Refused = q.groups.Unselected(p.Batch, q.log.nextOffset)

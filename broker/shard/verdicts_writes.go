@@ -66,5 +66,5 @@ func (t *verdicts) fence(now int64, p *Publish, eff *Effects) *code.Error {
 func (r *responder) refuseFenced(p *Publish, err *code.Error, eff *Effects) {
 	own := *err                         // other responses may share it
 	r.log.durable.strict = r.log.length // a failover must not undo it, whatever the log's acks are
-	r.respondAfterPending(Answer{To: p.To, Err: own.With(code.DetailLastSequence, p.Batch.ProducerSequence())}, eff)
+	r.respondAfterPending(p.refused(own.With(code.DetailLastSequence, p.Batch.ProducerSequence())), eff)
 }
