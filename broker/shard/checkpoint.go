@@ -156,7 +156,11 @@ func (c *Core) replayControl(b batch.Batch) error {
 		case batch.ExternalProducer:
 			c.externals.load(e)
 		case batch.Dedup:
+			c.dedups.loadTexts(e)
+		case batch.DedupHashes:
 			c.dedups.load(e)
+		case batch.DedupSums:
+			c.dedups.loadSums(e)
 		case batch.Verdict:
 			c.verdicts.put(b.Sequence(), e)
 		case batch.Calls:

@@ -52,7 +52,7 @@ type Config struct {
 	// dedup ids' keys need. It cannot be unset.
 	SharedIDs   bool
 	DedupWindow time.Duration
-	MaxDedupIDs int
+	MaxDedupIDs int // 0 for a default, which yields to the node's memory budget
 
 	// Shard is the shard's number among the log's Shards, which divide the limits of each throttle. Zero Shards means 1.
 	Shard, Shards uint32
@@ -116,9 +116,6 @@ func (cfg *Config) setDefaults() {
 	if cfg.DedupWindow <= 0 {
 		cfg.DedupWindow = DefaultDedupWindow
 	}
-	if cfg.MaxDedupIDs <= 0 {
-		cfg.MaxDedupIDs = MaxDedupIDs
-	}
 	if cfg.MaxKeys <= 0 {
 		cfg.MaxKeys = MaxKeys
 		if cfg.KeepNewest {
@@ -162,7 +159,7 @@ func (c *Core) Update(next Config) {
 	if c.log.tiered() {
 		c.keys.drop(nil, 0) // a build would read the archive
 	}
-	c.dedups.window = c.cfg.DedupWindow.Microseconds()
+	c.dedups.configure()
 }
 
 // Limits overrides the fixed limits of a shard, mainly so that tests can reach them. A zero field

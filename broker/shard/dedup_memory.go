@@ -3,7 +3,6 @@
 package shard
 
 import (
-	"slices"
 	"time"
 
 	"margay.dev/wire/code"
@@ -23,8 +22,10 @@ const (
 	// bounds these, so they must take little more memory than an empty shard does.
 	AssuredDedupIDs = 100
 
-	// dedupOverhead estimates the heap bytes of an id, apart from its text.
-	dedupOverhead = 120
+	// dedupRowBytes is the memory of an id: its row, its link in the index, and a bucket.
+	dedupRowBytes = 48
+	// dedupSumBytes is the memory of an increment's sum.
+	dedupSumBytes = 16
 	// dedupSweepDelay lets the ids of one second expire together.
 	dedupSweepDelay = time.Second
 	// crowdedPercent is the share of its limit from which a shard is reported as crowded.
@@ -32,7 +33,14 @@ const (
 )
 
 // DedupBytes estimates the memory of the dedup ids.
-func (c *Core) DedupBytes() int64 { return int64(len(c.dedups.order))*dedupOverhead + c.dedups.text }
+func (c *Core) DedupBytes() int64 {
+	t := &c.dedups
+	bytes := int64(t.rows.length)*dedupRowBytes + int64(t.sums.length)*dedupSumBytes
+	if t.texts != nil {
+		bytes += t.texts.bytes
+	}
+	return bytes
+}
 
 // SetDedupMemory reports whether the shard has used up its share of the node's memory for dedup ids.
 func (c *Core) SetDedupMemory(usedUp bool) { c.dedups.scarce = usedUp }
@@ -46,10 +54,11 @@ func (c *Core) DedupsCrowdedUntil() int64 {
 
 // limit is step 2.
 func (t *dedups) limit() int {
-	if t.scarce && t.cfg.MaxDedupIDs == MaxDedupIDs {
-		return min(max(len(t.order), AssuredDedupIDs), MaxDedupIDs)
+	configured, _ := t.limits()
+	if t.scarce && t.cfg.MaxDedupIDs == 0 {
+		return min(max(t.rows.length, AssuredDedupIDs), configured)
 	}
-	return t.cfg.MaxDedupIDs
+	return configured
 }
 
 func errDedupMemory(limit int) *code.Error {
@@ -60,10 +69,10 @@ func errDedupMemory(limit int) *code.Error {
 
 // sweepAt returns when step 3 is due (us), or 0.
 func (t *dedups) sweepAt() int64 {
-	if len(t.order) <= AssuredDedupIDs {
+	if t.rows.length <= AssuredDedupIDs {
 		return 0
 	}
-	return t.order[0].appendTime + t.window + dedupSweepDelay.Microseconds()
+	return t.rows.at(0).AppendTime + t.window + dedupSweepDelay.Microseconds()
 }
 
 // sweep is step 3. A replay keeps these ids until the next append, which is harmless because they have expired.
@@ -73,13 +82,4 @@ func (t *dedups) sweep(now int64) {
 	}
 	t.log.notBefore = max(t.log.notBefore, now) // a clock that is set back must not reopen their windows
 	t.pass(now)
-}
-
-// shrink frees the capacity that a burst has left.
-func (t *dedups) shrink() {
-	if t.peak <= AssuredDedupIDs || len(t.order) > t.peak/4 {
-		return
-	}
-	t.order, t.peak = slices.Clone(t.order), len(t.order)
-	t.index = nil
 }

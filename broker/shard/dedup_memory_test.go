@@ -13,13 +13,13 @@ import (
 func withIDs(cfg Config, n int) *Core {
 	c := New(cfg)
 	for i := range n {
-		c.dedups.store(dedup{id: strconv.Itoa(i), offset: uint64(i), appendTime: int64(i) + 1})
+		c.dedups.store(rowOf(strconv.Itoa(i), uint64(i), int64(i)+1))
 	}
 	return c
 }
 
 func TestNodesDedupMemoryLimitsOnlyLargeDefaultTables(t *testing.T) {
-	c := withIDs(Config{}, AssuredDedupIDs-1)
+	c := withIDs(Config{SharedIDs: true}, AssuredDedupIDs-1)
 	refusal := func() string {
 		if err := c.dedups.checkSpace(1, AssuredDedupIDs); err != nil {
 			return err.Message
@@ -30,14 +30,14 @@ func TestNodesDedupMemoryLimitsOnlyLargeDefaultTables(t *testing.T) {
 	if got := refusal(); got != "" || c.DedupsCrowdedUntil() == 0 {
 		t.Errorf("just below the assured number: refusal %q, crowded until %d", got, c.DedupsCrowdedUntil())
 	}
-	c.dedups.store(dedup{id: "last", offset: AssuredDedupIDs, appendTime: AssuredDedupIDs})
+	c.dedups.store(rowOf("last", AssuredDedupIDs, AssuredDedupIDs))
 	if got := refusal(); !strings.Contains(got, "node's memory") {
 		t.Errorf("at the assured number: %q", got)
 	}
 	if _, ok := c.dedups.original([]byte("7"), nil, AssuredDedupIDs); !ok {
 		t.Error("a duplicate is not recognized")
 	}
-	c.dedups.store(dedup{id: "earlier", offset: AssuredDedupIDs + 1, appendTime: AssuredDedupIDs})
+	c.dedups.store(rowOf("earlier", AssuredDedupIDs+1, AssuredDedupIDs))
 	if err := c.dedups.checkSpace(1, 1+c.dedups.window); err != nil {
 		t.Errorf("in place of an expired id: %v", err)
 	}
@@ -54,12 +54,12 @@ func TestNodesDedupMemoryLimitsOnlyLargeDefaultTables(t *testing.T) {
 
 // R17: an idle shard returns its memory to the node, but only that of expired ids.
 func TestIdleShardFreesExpiredDedupIDs(t *testing.T) {
-	c := withIDs(Config{}, AssuredDedupIDs)
+	c := withIDs(Config{SharedIDs: true}, AssuredDedupIDs)
 	late := time.Minute.Microseconds()
-	c.dedups.store(dedup{id: "late", offset: AssuredDedupIDs, appendTime: late})
+	c.dedups.store(rowOf("late", AssuredDedupIDs, late))
 	now := c.Next()
 	c.Step(now, Time{}, &Effects{})
-	if got := c.DedupBytes(); got != dedupOverhead+int64(len("late")) || c.Next() != 0 {
+	if got := c.DedupBytes(); got != dedupRowBytes || c.Next() != 0 {
 		t.Errorf("%d bytes remain, and the next step is at %d", got, c.Next())
 	}
 	if _, ok := c.dedups.original([]byte("late"), nil, now); !ok {

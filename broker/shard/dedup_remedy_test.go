@@ -3,18 +3,43 @@
 package shard
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"margay.dev/wire/batch"
 )
 
+// blankRows returns n rows that share the memory of one page.
+func blankRows(n int) dedupRows {
+	return dedupRows{pages: slices.Repeat([][]batch.DedupHash{make([]batch.DedupHash, listPage)}, n/listPage+1), length: n}
+}
+
+func TestDedupLimitsRiseWithTheFormat(t *testing.T) {
+	for _, c := range []struct {
+		cfg  Config
+		want int
+	}{
+		{Config{}, 600_000},
+		{Config{MaxDedupIDs: 8_000_000}, 2_000_000},
+		{Config{SharedIDs: true}, 2_000_000},
+		{Config{SharedIDs: true, MaxDedupIDs: 8_000_000}, 8_000_000},
+	} {
+		table := &New(c.cfg).dedups
+		table.rows = blankRows(c.want - 2)
+		if two, three := table.checkSpace(2, 0), table.checkSpace(3, 0); two != nil || three == nil {
+			t.Errorf("%+v, two below %d: two ids get %v, and three %v", c.cfg, c.want, two, three)
+		}
+	}
+}
+
 func TestFullDedupTableAdvisesOnlyWhatCanBeDone(t *testing.T) {
-	const highest = 2_000_000 // as in the limits' reference
-	ids := make([]dedup, highest)
+	const highest = 8_000_000 // as in the limits' reference
 	for _, limit := range []int{highest - 1, highest} {
 		for _, window := range []time.Duration{time.Second, 2 * time.Second} {
-			table := newDedups(env{cfg: &Config{MaxDedupIDs: limit, DedupWindow: window}})
-			table.order, table.index = ids[:limit], newDedupIndex(nil)
+			table := newDedups(env{cfg: &Config{SharedIDs: true, MaxDedupIDs: limit, DedupWindow: window}})
+			table.rows = blankRows(limit)
 			err := table.checkSpace(1, 0)
 			if err == nil {
 				t.Fatal("a full table accepted an id")

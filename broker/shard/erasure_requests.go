@@ -81,7 +81,7 @@ func (c *Core) compact(now int64, ev *Compact, eff *Effects) {
 	if p := a.Compaction; p != nil && p.Ended {
 		p.DeadLetters = c.queue.groups.DeadLetterCount()
 		c.queue.groups.Replies(func(_, _ uint64) { p.Replies++ })
-		p.DedupIDs = uint64(len(c.dedups.order))
+		p.DedupIDs = uint64(c.dedups.rows.length)
 		p.Schedules = uint64(len(c.schedules.byID))
 		p.Lasts = uint64(c.lasts.len())
 	}

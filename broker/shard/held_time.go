@@ -98,7 +98,7 @@ func (seq *sequencer) checkHeld(b batch.Batch) *code.Error {
 		return nil
 	case isTimed(b), seq.cfg.Cleanup.Retention > 0:
 		what = "a record with a delay or a TTL"
-	case len(seq.cfg.Replicas) > 1 && (b.DedupID() != nil || seq.keepsSegment()):
+	case len(seq.cfg.Replicas) > 1 && (b.HasIDs() || seq.keepsSegment()):
 		// The next leader would not know of the hold. It ends within seconds, since peers are reachable.
 		what = "a record that depends on the time"
 	case seq.keepsSegment() && seq.segment.bytes+int64(b.Size()) > maxHeldSegment:
@@ -140,8 +140,8 @@ func isTimed(b batch.Batch) bool {
 
 // postpone moves the windows of the IDs from an offset on, and reports whether there are any.
 func (t *dedups) postpone(offset uint64, jump int64) (moved bool) {
-	for i := len(t.order) - 1; i >= 0 && t.order[i].offset >= offset; i-- {
-		t.order[i].appendTime += jump
+	for i := t.rows.length - 1; i >= 0 && t.rows.at(i).Offset >= offset; i-- {
+		t.rows.at(i).AppendTime += jump
 		moved = true
 	}
 	return moved

@@ -18,7 +18,7 @@ import (
 
 // noteVersion must rise whenever a release derives or encodes the state differently. A note of another version
 // is ignored.
-const noteVersion = 1
+const noteVersion = 2
 
 // noteExtra is the state that a replay derives and no checkpoint holds. The groups' follows it.
 type noteExtra struct {
@@ -39,7 +39,7 @@ func (cfg *Config) NoteBasis() string {
 	}
 	filled := *cfg
 	filled.setDefaults()
-	return fmt.Sprintf("%d cache=%t dedup=%d", noteVersion, cfg.KeepNewest, filled.DedupWindow.Microseconds())
+	return fmt.Sprintf("%d cache=%t dedup=%d shared=%t", noteVersion, cfg.KeepNewest, filled.DedupWindow.Microseconds(), cfg.SharedIDs)
 }
 
 // Announces reports whether a batch announces something that the next one completes. A note must not end with it.
@@ -62,7 +62,7 @@ func (c *Core) Announces(b batch.Batch) bool {
 func (c *Core) NeedsRecords(header batch.Batch) bool {
 	_, mayBeLastWill := c.lasts.get(header.ProducerID())
 	_, isTick := c.schedules.byID[header.ProducerID()]
-	hasExtras := header.Attributes()&(batch.AttrDedup|batch.AttrSettlement) != 0
+	hasExtras := header.HasIDs() || header.HasLosers() || header.HasSettlement()
 	areCalls := len(c.queue.announced.Rows) > 0
 	return !header.HasOffsets() || hasExtras || mayBeLastWill || isTick || areCalls || c.cfg.KeepUnsettled
 }
@@ -72,6 +72,9 @@ func (c *Core) Note() (checkpoint []batch.Batch, extra []byte) {
 	seq := c.log
 	seq.fork.due = false // only a leader decides on a fork
 	entries := seq.checkpointEntries()
+	if c.dedups.texts != nil { // a checkpoint of format version 9 has no sums
+		entries = append(entries, c.dedups.sumEntries()...)
+	}
 	// A crash may have kept one of these without its batch. It stays in force until the next of its kind.
 	if e := c.producers.announced; e.ID != 0 {
 		entries = append(entries, e)

@@ -49,7 +49,7 @@ const (
 	ProducerWindow      = 256              // batches per producer that a retry is recognized among
 	MaxGenerations      = 4096             // entries of the generation table kept
 	DefaultDedupWindow  = 2 * time.Minute  // how long a dedup id counts, by append time
-	MaxDedupIDs         = 600_000          // by default, within the window; beyond it records with an id are refused
+	MaxDedupIDs         = 2_000_000        // by default, within the window; beyond it records with an id are refused
 	checkpointShare     = 16               // a segment rolls only when it holds this many times its checkpoint
 )
 
