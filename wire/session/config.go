@@ -57,6 +57,10 @@ type Config struct {
 	// MaxWaiting limits the handshakes that wait for a listener's CPU time (4,096). Beyond it, the
 	// oldest is dropped. Each holds about 32 KiB over TLS, and 3 KiB over QUIC.
 	MaxWaiting int
+	// Queued, if set, lets [DialQUIC] wait in the queue of a busy listener for as long as its context lasts.
+	// HandshakeTimeout then begins again. Queued is called whenever the listener confirms the wait, about every
+	// 1.5 s, and must be safe for concurrent use.
+	Queued func()
 	// Pipeline lets [DialTLS] return before the server has accepted the connection, which saves a round
 	// trip (false). The first lane's read may then report a refusal.
 	Pipeline bool

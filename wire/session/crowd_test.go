@@ -25,33 +25,37 @@ const helloCost = 40 * time.Millisecond
 type slowServer struct {
 	*broker
 	computed atomic.Int64 // handshakes
+	dialing  Config       // of the clients over QUIC
 	// connect dials from a new port. The connection is closed when the test ends.
 	connect func(context.Context) (Conn, error)
 }
 
+// listenFunc starts the listener of a slowServer, and sets its connect.
+type listenFunc func(*slowServer, *testing.T, *tls.Config, Config)
+
 // onSlowServer runs a test over each transport.
 func onSlowServer(t *testing.T, cfg Config, test func(*testing.T, *slowServer)) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2)) // the listener sizes itself by the real cores
-	for name, listen := range map[string]func(*slowServer, *testing.T, *tls.Config, Config){
-		"quic": (*slowServer).listenQUIC, "tls": (*slowServer).listenTLS,
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				server, client := identity(t)
-				s, core := &slowServer{broker: &broker{tb: t, Client: client}}, make(chan struct{}, 1)
-				server.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-					core <- struct{}{}
-					time.Sleep(helloCost)
-					s.computed.Add(1)
-					<-core
-					return nil, nil
-				}
-				listen(s, t, server, cfg)
-				s.run(echo)
-				test(t, s)
-			})
-		})
+	for name, listen := range map[string]listenFunc{"quic": (*slowServer).listenQUIC, "tls": (*slowServer).listenTLS} {
+		t.Run(name, func(t *testing.T) { onSlowServerOver(t, listen, cfg, test) })
 	}
+}
+
+func onSlowServerOver(t *testing.T, listen listenFunc, cfg Config, test func(*testing.T, *slowServer)) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2)) // the listener sizes itself by the real cores
+	synctest.Test(t, func(t *testing.T) {
+		server, client := identity(t)
+		s, core := &slowServer{broker: &broker{tb: t, Client: client}}, make(chan struct{}, 1)
+		server.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			core <- struct{}{}
+			time.Sleep(helloCost)
+			s.computed.Add(1)
+			<-core
+			return nil, nil
+		}
+		listen(s, t, server, cfg)
+		s.run(echo)
+		test(t, s)
+	})
 }
 
 // directNetwork delivers packets at once. Those to an unknown address are lost.
@@ -80,7 +84,7 @@ func (s *slowServer) listenQUIC(t *testing.T, server *tls.Config, cfg Config) {
 	}
 	s.connect = func(ctx context.Context) (Conn, error) {
 		pc := n.socket()
-		c, err := DialQUIC(ctx, pc, s.Listener.Addr().String(), s.Client, Config{})
+		c, err := DialQUIC(ctx, pc, s.Listener.Addr().String(), s.Client, s.dialing)
 		if err != nil {
 			_ = pc.Close()
 			return nil, err

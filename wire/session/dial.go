@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"strconv"
 
+	"github.com/quic-go/quic-go"
+
 	"margay.dev/wire/code"
 	"margay.dev/wire/netdial"
 )
@@ -83,8 +85,11 @@ func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *t
 		}
 		return err
 	}
-	// Dial, not DialEarly: nothing is sent before the handshake is complete, so nothing can be replayed.
-	qc, err := transport.Dial(ctx, net.UDPAddrFromAddrPort(target), t, quicConfig(cfg))
+	listener := net.UDPAddrFromAddrPort(target)
+	qc, err := knocker{transport, listener, cfg}.dial(ctx, func(ctx context.Context) (*quic.Conn, error) {
+		// Dial, not DialEarly: nothing is sent before the handshake is complete, so nothing can be replayed.
+		return transport.Dial(ctx, listener, t, quicConfig(cfg))
+	})
 	if err != nil {
 		_ = release() // the dial error is more useful
 		return nil, err

@@ -24,6 +24,14 @@ const (
 	// A ClientHello spans several datagrams, at most burstGap apart. A later one begins a repetition.
 	burstGap     = 100 * time.Millisecond
 	maxDatagrams = 4
+
+	// maxBacklog is how many bytes of the socket's buffer may be in use when a turn begins. The datagrams
+	// there belong to earlier handshakes and to connections, or else wait to enter the lobby.
+	maxBacklog = 64 << 10
+	// backlogCheck is how often a waiting dial checks that.
+	backlogCheck = 2 * time.Millisecond
+	// maxYield is the longest time without a turn, so that bulk traffic cannot keep clients out.
+	maxYield = 25 * time.Millisecond
 )
 
 // lobby holds the first packets of QUIC dials until they get a turn; see turns.go. It sits between the
@@ -32,17 +40,22 @@ const (
 //
 // It identifies a dial by its source address. It is safe for concurrent use.
 type lobby struct {
-	socket net.PacketConn
-	limit  int // on waiting dials
+	socket  net.PacketConn
+	backlog func() (bytes int) // measures the socket's unread datagrams
+	limit   int                // on waiting dials, and on parked ones
 
-	// pending is set from an interruption of the reader until it has taken all released datagrams.
+	// pending is set from an interruption of the reader until it has taken all released and outgoing datagrams.
 	pending atomic.Bool
 
 	mu       sync.Mutex
 	free     int // turns; negative after some were taken out of order
 	dials    map[netip.AddrPort]*lobbyDial
 	waiting  list.List // of *lobbyDial, the most recently heard first
+	parked   parking
 	released []heldDatagram
+	outgoing []outgoingDatagram // the reader sends them, because a write may block
+	admitted time.Time          // when a dial last got a turn in order
+	recheck  *time.Timer        // nil unless a dial waits for the backlog
 	closed   bool
 }
 
@@ -63,8 +76,16 @@ type heldDatagram struct {
 	from          net.Addr
 }
 
+type outgoingDatagram struct {
+	data string
+	to   net.Addr
+}
+
 func newLobby(socket net.PacketConn, limit int) *lobby {
-	return &lobby{socket: socket, limit: limit, free: handshakeTurns(), dials: map[netip.AddrPort]*lobbyDial{}}
+	l := &lobby{socket: socket, limit: limit, free: handshakeTurns(), dials: map[netip.AddrPort]*lobbyDial{}}
+	l.parked = parking{dials: map[netip.AddrPort]*parkedDial{}, invitations: invitationsPerTurn * l.free}
+	l.backlog = func() int { return socketBacklog(socket) }
+	return l
 }
 
 // isHello reports whether a datagram may hold a ClientHello or a ServerHello. QUIC gives those a long
@@ -73,17 +94,26 @@ func isHello(datagram []byte) bool { return len(datagram) >= minPacketSize && da
 
 // hold reports whether the lobby has taken a copy of a received datagram, which quic-go must not get yet.
 func (l *lobby) hold(data, control []byte, addr net.Addr) bool {
+	if string(data) == datagramKnock {
+		l.knock(addr)
+		return true
+	}
 	if !isHello(data) {
 		return false
 	}
 	from := addressPort(addr)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.closed || !from.IsValid() {
+		return false
+	}
+	if stays := l.returnFromParking(from); stays {
+		return true
+	}
 	d := l.dials[from]
 	switch {
-	case l.closed || !from.IsValid():
-		return false
-	case d == nil && l.free > 0: // then no dial waits
+	case d == nil && l.free > 0 && l.waiting.Len() == 0 && !l.backlogged():
+		l.admitted = time.Now()
 		l.beginTurn(l.dial(from), arrivalTime)
 		return false
 	case d == nil:
@@ -104,17 +134,27 @@ func (l *lobby) hold(data, control []byte, addr net.Addr) bool {
 	if len(d.held) < maxDatagrams {
 		d.held = append(d.held, heldDatagram{bytes.Clone(data), bytes.Clone(control), addr})
 	}
+	l.admit()
 	return true
 }
 
-// next returns a released datagram, if there is one. The reader must call it before each read of the
-// socket, and again after a read that fails while pending is set.
+// next sends the outgoing datagrams, and returns a released one if there is any. The reader must call it
+// before each read of the socket, and again after a read that fails while pending is set.
 func (l *lobby) next() (heldDatagram, bool) {
 	if !l.pending.Load() {
 		return heldDatagram{}, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	for len(l.outgoing) > 0 {
+		outgoing := l.outgoing
+		l.outgoing = nil
+		l.mu.Unlock()
+		for _, d := range outgoing {
+			_, _ = l.socket.WriteTo([]byte(d.data), d.to) // the client knocks again
+		}
+		l.mu.Lock()
+	}
 	if len(l.released) > 0 {
 		first := l.released[0]
 		l.released = l.released[1:]
@@ -134,6 +174,9 @@ func (l *lobby) began(from netip.AddrPort) {
 	defer l.mu.Unlock()
 	d := l.dial(from)
 	d.handshakes++
+	if p := l.parked.dials[from]; p != nil { // a dial has one state, or else its packets would be dropped
+		l.unpark(p)
+	}
 	if d.place != nil { // its turn had expired, and further packets have arrived
 		l.release(d)
 	}
@@ -166,7 +209,7 @@ func (l *lobby) responded(to net.Addr) {
 	}
 }
 
-// close drops the waiting dials. Afterwards the lobby leaves the socket's deadline alone, because quic-go
+// close drops the waiting and parked dials. Afterwards the lobby leaves the socket's deadline alone, because quic-go
 // uses it to stop its reader.
 func (l *lobby) close() {
 	l.mu.Lock()
@@ -175,7 +218,11 @@ func (l *lobby) close() {
 	for l.waiting.Len() > 0 {
 		l.drop(l.waiting.Front().Value.(*lobbyDial))
 	}
+	for _, p := range l.parked.dials {
+		l.unpark(p)
+	}
 	l.released = nil
+	l.outgoing = nil
 	_ = l.socket.SetReadDeadline(time.Time{}) // fails only if the socket is closed
 }
 
@@ -219,23 +266,66 @@ func (l *lobby) endTurn(d *lobbyDial) {
 	if d.handshakes == 0 {
 		delete(l.dials, d.from)
 	}
+	l.admit()
+}
+
+// admit gives the free turns to waiting dials. If any remain, it invites parked dials.
+func (l *lobby) admit() {
 	for l.free > 0 && l.waiting.Len() > 0 {
 		newest := l.waiting.Front().Value.(*lobbyDial)
-		if time.Since(newest.heard) > goneAfter {
+		switch {
+		case time.Since(newest.heard) > goneAfter:
 			l.drop(newest)
-			continue
+		case l.backlogged():
+			l.admitLater()
+			return
+		default:
+			l.admitted = time.Now()
+			l.beginTurn(newest, arrivalTime)
+			l.release(newest)
 		}
-		l.beginTurn(newest, arrivalTime)
-		l.release(newest)
+	}
+	if l.free > 0 {
+		l.invite()
 	}
 }
 
-// release passes the datagrams of a waiting dial to the reader, and interrupts its read.
+// backlogged reports whether new handshakes must yield to the datagrams in the socket.
+//
+// Turns alone do not protect a starved listener. They expire while their goroutines wait for the CPU, and cover
+// only the first step of a connection. Every packet would then wait for seconds in front of the lobby.
+func (l *lobby) backlogged() bool {
+	return time.Since(l.admitted) < maxYield && l.backlog() > maxBacklog
+}
+
+func (l *lobby) admitLater() {
+	if l.recheck != nil {
+		return
+	}
+	l.recheck = time.AfterFunc(backlogCheck, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.recheck = nil
+		l.admit()
+	})
+}
+
+// release passes the datagrams of a waiting dial to the reader.
 func (l *lobby) release(d *lobbyDial) {
 	l.waiting.Remove(d.place)
 	l.released = append(l.released, d.held...)
 	d.place = nil
 	d.held = nil
+	l.interruptReader()
+}
+
+// send has the reader send a datagram.
+func (l *lobby) send(data string, to net.Addr) {
+	l.outgoing = append(l.outgoing, outgoingDatagram{data, to})
+	l.interruptReader()
+}
+
+func (l *lobby) interruptReader() {
 	if !l.pending.Swap(true) {
 		_ = l.socket.SetReadDeadline(past()) // fails only if the socket is closed
 	}

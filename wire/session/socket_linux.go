@@ -83,3 +83,15 @@ func limitResendPause(c *net.TCPConn, limit time.Duration) {
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_RTO_MAX_MS, int(limit.Milliseconds()))
 	})
 }
+
+// socketBacklog returns how many bytes of its receive buffer a socket uses, or zero if that is unknown.
+func socketBacklog(pc net.PacketConn) (bytes int) {
+	if system, ok := pc.(syscall.Conn); ok {
+		if raw, err := system.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { // fails if the socket is closed
+				bytes, _ = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_MEMINFO) // the first of its figures
+			})
+		}
+	}
+	return bytes
+}

@@ -26,3 +26,5 @@ func limitResendPause(*net.TCPConn, time.Duration) {}
 func withOffload(pc net.PacketConn) net.PacketConn { return pc }
 
 func endOffload(net.PacketConn) {}
+
+func socketBacklog(net.PacketConn) (bytes int) { return 0 }

@@ -17,7 +17,8 @@ import "runtime"
 //     arrival, a long queue would serve only clients that are about to give up.
 //  5. A waiting handshake is dropped if its client has gone, or if it is the oldest of too many.
 //
-// [lobby] applies them to QUIC, and [tlsListener.awaitTurn] to TLS.
+// [lobby] applies them to QUIC, and [tlsListener.awaitTurn] to TLS. Over QUIC, handshakes also yield to
+// unread packets, and a client can ask whether it waits; see quic_parking.go.
 
 // handshakeTurns returns the number of turns of a listener. It is enough to keep all cores busy.
 func handshakeTurns() int { return max(8, 2*runtime.GOMAXPROCS(0)) }

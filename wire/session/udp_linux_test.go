@@ -85,3 +85,27 @@ func TestReceiveOffloadKeepsPacketsApart(t *testing.T) {
 		t.Error("the socket still coalesces after its transport has closed")
 	}
 }
+
+func TestSocketBacklogCountsUnreadDatagrams(t *testing.T) {
+	pc, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pc.Close()
+	socket := withOffload(pc)
+	if got := socketBacklog(socket); got != 0 {
+		t.Errorf("an empty socket has a backlog of %d bytes", got)
+	}
+	const datagrams = 20
+	for range datagrams {
+		if _, err := pc.WriteTo(make([]byte, minPacketSize), pc.LocalAddr()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, _, err := pc.ReadFrom(make([]byte, 1)); err != nil { // they have begun to arrive
+		t.Fatal(err)
+	}
+	if got := socketBacklog(socket); got < minPacketSize {
+		t.Errorf("a socket with %d datagrams has a backlog of %d bytes", datagrams-1, got)
+	}
+}
