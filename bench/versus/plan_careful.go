@@ -22,11 +22,11 @@ func (p planner) deduplicated() []row {
 		named(table.Row{
 			ID: one, What: "Durable " + what,
 			Note:   "Every id is new, and 36 bytes long. Both systems remember ids for 2 s instead of 2 min. JetStream gets them as `Nats-Msg-Id`.",
-			Claims: []table.Claim{claim(one, mq, "js-async", "QUIC over JetStream async", 1)},
+			Claims: []table.Claim{claim(one, mq, "js-async", "QUIC over JetStream async", 2)},
 		}, append(p.margay(l), p.peer("js-async", "JetStream, unflushed", "nats", "default", "async", l))...),
 		named(table.Row{
 			ID: three, What: "Quorum " + what,
-			Claims: []table.Claim{also(claim(three, mq, "js-async", "QUIC over JetStream async", 1))},
+			Claims: []table.Claim{claim(three, mq, "js-async", "QUIC over JetStream async", 2)},
 		}, append(p.margayCluster(l), p.jetStreamCluster("js-async", "JetStream, unflushed", "default", "async", l))...),
 	}
 }

@@ -24,8 +24,8 @@ func (p planner) sharding() []row {
 	if !p.quick {
 		p.warmup = "1s" // each shard's first record creates its files
 	}
-	hundred := p.scaling("shards-100", 100, 0.5, p.shardedJetStream("js-async", spread("pub", 100, 128)))
-	hundred.Claims = append(hundred.Claims, bothTransports(hundred.ID, "js-async", "JetStream, unflushed", 2)...)
+	hundred := p.scaling("shards-100", 100, 0.42, p.shardedJetStream("js-async", spread("pub", 100, 128)))
+	hundred.Claims = append(hundred.Claims, bothTransports(hundred.ID, "js-async", "JetStream, unflushed", 2.5)...)
 	return []row{
 		p.scaling("shards-12", 12, 0.7), hundred, p.scaling("shards-1000", 1000, 0.1),
 		p.kibibyte(1), p.kibibyte(12), p.shardedLatency(), p.shardedDelivery(), p.manyLogs(),
