@@ -69,6 +69,7 @@ func (l *ledger) noteCommitted(n *node, b batch.Batch) {
 		return
 	}
 	l.committed[b.Sequence()] = sum
+	l.checkFormat(b)
 	l.noteDecision(b)
 	if b.Sequence() >= l.tail.Length {
 		l.tail = brokerapi.Position{Generation: b.Generation(), Length: b.Sequence() + 1}

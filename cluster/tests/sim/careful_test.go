@@ -28,7 +28,9 @@ type careful struct {
 // original is a committed record with a dedup id.
 type original struct {
 	headers []batch.Header
+	key     []byte
 	offset  uint64
+	keyed   bool // it was stored under format version 10, so its id drops no record of another key
 }
 
 // beCareful adds such a publisher to each stream, and lets the leaders pass the conflicts of all publishers.
@@ -61,7 +63,11 @@ func (c *careful) burst() {
 	}
 	c.later(c.w.pace(100*time.Millisecond), c.burst)
 	for range oneOf(c.w.rng, 2, 2, 5, 5, 5, 20, 20, carefulWindow+20) {
-		if c.line.Len() <= carefulWindow {
+		switch {
+		case c.line.Len() > carefulWindow:
+		case c.w.chance(12):
+			c.pushTwice()
+		default:
 			c.push(c.draw())
 		}
 	}
@@ -74,25 +80,63 @@ func (c *careful) draw() *outgoing {
 	o := &outgoing{level: c.level(), awaited: c.w.chance(3)}
 	r := c.record(fmt.Sprintf("shared/%d", c.w.rng.IntN(3)))
 	a := history.Attempt{}
-	var first *original
-	switch kind := c.w.rng.IntN(6); {
+	var first, earlier *original
+	if len(c.originals) > 0 && c.plan.durable() {
+		earlier = &c.originals[c.w.rng.IntN(len(c.originals))]
+	}
+	switch kind := c.w.rng.IntN(7); {
 	case kind < 2:
 		o.conditions = []wire.Condition{{Version: c.keys.version[string(r.Key)]}}
 		a.If = new(history.Version(o.conditions[0].Version))
-	case kind == 2 && len(c.originals) > 0 && c.plan.durable():
-		first = &c.originals[c.w.rng.IntN(len(c.originals))]
-		r.Headers = first.headers
-	case kind < 5:
-		r.Headers = []batch.Header{{Key: batch.DedupHeader, Value: fmt.Appendf(nil, "%x", c.w.unique())}}
+	case kind == 2 && earlier != nil:
+		first = earlier
+		r.Headers, r.Key = first.headers, first.key
+	case kind == 3 && earlier != nil && earlier.keyed: // the history fails if it gets the other record's offset
+		r.Headers, r.Key = earlier.headers, fmt.Appendf(nil, "other/%d", c.w.unique())
+		c.w.replication["ids of another key"]++
+	case kind < 6:
+		r.Headers = c.newID()
 	}
 	o.add(c.publisher, r, a)
 	o.done = func(f *wire.Published, err *code.Error) { c.ended(o, first, f, err) }
 	return o
 }
 
+func (c *careful) newID() []batch.Header {
+	return []batch.Header{{Key: batch.DedupHeader, Value: fmt.Appendf(nil, "%x", c.w.unique())}}
+}
+
+// pushTwice publishes one record twice in a row. The history has one attempt for both, and so finds a second copy.
+func (c *careful) pushTwice() {
+	r := c.record(fmt.Sprintf("shared/%d", c.w.rng.IntN(3)))
+	r.Headers = c.newID()
+	o := &outgoing{level: wire.AckDefault, awaited: true} // either may be stored, so the attempt has no order
+	o.add(c.publisher, r, history.Attempt{})
+	again := *o
+	result, ended := history.Answer{Outcome: history.Unknown}, 0
+	o.done = func(f *wire.Published, err *code.Error) {
+		if answer := c.result(o, f, err, 0); answer.Outcome == history.Acked {
+			if result.Outcome == history.Acked && c.lossless() && result.Offset != answer.Offset {
+				c.w.violate("R17 %s: one id and key got the offsets %d and %d", c.name, result.Offset, answer.Offset)
+			}
+			result = answer
+		}
+		if ended++; ended == 2 {
+			c.w.history.End(o.ids[0], result)
+		}
+	}
+	again.done = o.done
+	c.push(o)
+	c.push(&again)
+}
+
+func (c *careful) lossless() bool {
+	return c.plan.durable() && c.plan.MinAck != control.AckNone && !c.w.plan.has(majorityLost)
+}
+
 // ended checks and records an outcome. first is nil unless the record is a duplicate.
 func (c *careful) ended(o *outgoing, first *original, f *wire.Published, err *code.Error) {
-	lossless := c.plan.durable() && c.plan.MinAck != control.AckNone && !c.w.plan.has(majorityLost)
+	lossless := c.lossless()
 	if err != nil && err.Code == code.OutcomeUnknown && lossless && c.w.now < o.created+deliveryTimeout {
 		c.w.violate("S7 %s: an outcome is unknown before its deadline: %v", c.name, err)
 	}
@@ -111,7 +155,9 @@ func (c *careful) ended(o *outgoing, first *original, f *wire.Published, err *co
 		c.acked(o, f)
 		c.keys.learn(o, f, nil)
 		if headers := o.records[0].Headers; headers != nil && !answer.Weak {
-			c.originals = append(c.originals, original{headers, answer.Offset})
+			// After a rise, only a shared batch shows that its leader knew the new version.
+			keyed := c.w.plan.sharing.raiseAt == 0 || o.shared
+			c.originals = append(c.originals, original{headers, o.records[0].Key, answer.Offset, keyed})
 		}
 	case err.Code == code.Conflict:
 		c.w.replication["conflicts"]++
@@ -121,11 +167,11 @@ func (c *careful) ended(o *outgoing, first *original, f *wire.Published, err *co
 }
 
 // S5, S7, R16, R17, R26: a wide window of duplicates and conflicts keeps its order and its outcomes through
-// retries and failovers, also to a broker that lets no batch pass.
+// retries, failovers and a rise of the format version, alone and in shared batches.
 func TestCarefulWritesInAWideWindow(t *testing.T) {
 	t.Parallel()
 	counts := map[string]int{}
-	for seed := range uint64(cmp.Or(*faultSeeds, 16)) {
+	for seed := range uint64(cmp.Or(*faultSeeds, 32)) {
 		w := newWorld(seed, Options{Cluster: seed%2 == 0})
 		w.after(0, "careful", w.beCareful)
 		r := w.run()
@@ -137,5 +183,6 @@ func TestCarefulWritesInAWideWindow(t *testing.T) {
 		}
 	}
 	t.Log(counts)
-	wantCounts(t, counts, "duplicates", "conflicts", "inquiries", "requeued batches", "elections by replicas")
+	wantCounts(t, counts, "duplicates", "conflicts", "inquiries", "requeued batches", "elections by replicas",
+		"rebuilt batches", "retries with losers", "batches without a winner", "ids of another key", "raised formats")
 }

@@ -44,7 +44,7 @@ func newCatalog(w *world) *catalog {
 		c.snap.Nodes = []brokerapi.Node{{ID: w.nodes[0].name, Address: "127.0.0.1:1"}}
 		c.createLogs()
 	}
-	c.snap.Format = control.NewestFormat()
+	c.scheduleRaise()
 	c.scheduleTiering()
 	c.snap.Version, c.snap.Cluster = 1, clusterID
 	return c

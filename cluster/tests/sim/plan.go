@@ -40,6 +40,7 @@ type plan struct {
 	outlasting bool  // an outage of the control plane outlasts the other faults
 	stall      stall // see drawStall
 	tiering    tieringPlan
+	sharing    sharingPlan
 }
 
 func (p *plan) replicated() bool { return p.nodes > 1 }

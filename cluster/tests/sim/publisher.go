@@ -50,9 +50,12 @@ type outgoing struct {
 	created    time.Duration
 	level      wire.Ack
 	tries      int
-	unknown    bool // an earlier attempt may have stored it
-	awaited    bool // it is concurrent with the later batches
-	inquired   bool // it was overtaken, so its conflict names a version from after the refusal
+	unknown    bool        // an earlier attempt may have stored it
+	awaited    bool        // it is concurrent with the later batches
+	inquired   bool        // it was overtaken, so its conflict names a version from after the refusal
+	shared     bool        // it has ended as a member of an independent batch
+	attempts   int         // how often it was sent
+	members    []*outgoing // the writes that it joins, if it is an independent batch
 }
 
 // publisher drives the Go client's publishing core in place of its goroutine.
@@ -73,6 +76,8 @@ type publisher struct {
 	sequence *namedSequence
 	// requeues is set if the publisher fences and requeues batches, as it must to let a shard pass them.
 	requeues bool
+	// gathered holds the writes of the next independent batch.
+	gathered []*outgoing
 }
 
 func newPublisher(w *world, l *logPlan, m mode, n int) *publisher {
@@ -109,7 +114,7 @@ func (p *publisher) config() simulate.Config {
 func (p *publisher) start() { p.later(p.w.between(0, 30*time.Millisecond), p.produce) }
 
 func (p *publisher) done() bool {
-	return p.line.Len() == 0 && p.waiting == 0 && (p.sequence == nil || !p.sequence.querying)
+	return p.line.Len()+len(p.gathered)+p.waiting == 0 && (p.sequence == nil || !p.sequence.querying)
 }
 
 func (p *publisher) later(d time.Duration, run func()) { p.w.after(d, p.name, run) }
@@ -184,11 +189,19 @@ func (p *publisher) level() wire.Ack {
 	return oneOf(p.w.rng, wire.AckDefault, wire.AckNone, wire.AckLeader)
 }
 
-// push gives a batch to the line.
+// push publishes a write after all earlier ones.
 func (p *publisher) push(o *outgoing) {
+	if !p.gather(o) {
+		p.seal()
+		p.enqueue(o)
+	}
+}
+
+// enqueue gives a batch to the line.
+func (p *publisher) enqueue(o *outgoing) {
 	headers := o.records[0].Headers
 	p.line.Push(&simulate.Item[*outgoing]{
-		Value: o, Deadline: p.w.clock().Add(deliveryTimeout), Conditions: o.conditions,
+		Value: o, Deadline: p.w.clock().Add(deliveryTimeout), Conditions: o.conditions, Independent: len(o.members),
 		Elsewhere: len(headers) > 0 && headers[0].Key == batch.DedupHeader,
 	})
 	p.step()
@@ -226,6 +239,10 @@ func (p *publisher) step() {
 // send writes one batch.
 func (p *publisher) send(it *simulate.Item[*outgoing], now time.Time) {
 	b := batch.NewBuilder(batch.Limits{})
+	if it.Independent > 0 {
+		b.ShareIDs()
+	}
+	it.Value.attempts++
 	for _, r := range it.Value.records {
 		if err := b.Add(r); err != nil {
 			p.w.violate("build: %v", err)
@@ -291,6 +308,15 @@ func (p *publisher) receive(c *conn, frame []byte) {
 			p.w.violate("answer: %v", err)
 			return
 		}
+		if err := p.line.Note(h.Corr, &f); err != nil {
+			p.w.violate("answer: %v", err)
+			return
+		}
+		p.w.countLosers(&f)
+		if f.Refusal != nil {
+			p.refused(h.Corr, f.Refusal)
+			break
+		}
 		p.line.Stored(h.Corr, f.Reached.Has(wire.ReachedDuplicate))
 		p.finish(&f)
 	case wire.TypeError:
@@ -299,17 +325,22 @@ func (p *publisher) receive(c *conn, frame []byte) {
 			p.w.violate("answer: %v", err)
 			return
 		}
-		if p.plan.refusesWhenFull() && f.Code == code.StorageFull && f.Err().Details.Set.Has(code.DetailShard) {
-			p.w.replication["pushes to a full queue"]++
-		}
-		if !p.resends(h.Corr, f.Err()) && p.line.Failed(h.Corr, f.Err(), p.w.clock()) && p.plan.durable() && p.plan.MinAck != control.AckNone {
-			p.w.violate("S7 %s: the shard has lost what it had acknowledged: %s", p.name, f.Message)
-		}
-		p.finish(nil)
+		p.refused(h.Corr, &f)
 	default:
 		p.w.violate("a publisher was sent %s", h.Type)
 	}
 	p.step()
+}
+
+// refused passes an error to the line.
+func (p *publisher) refused(ticket uint64, f *wire.Error) {
+	if p.plan.refusesWhenFull() && f.Code == code.StorageFull && f.Err().Details.Set.Has(code.DetailShard) {
+		p.w.replication["pushes to a full queue"]++
+	}
+	if !p.resends(ticket, f.Err()) && p.line.Failed(ticket, f.Err(), p.w.clock()) && p.plan.durable() && p.plan.MinAck != control.AckNone {
+		p.w.violate("S7 %s: the shard has lost what it had acknowledged: %s", p.name, f.Message)
+	}
+	p.finish(nil)
 }
 
 // resends reports whether the line has taken a refusal as a reason to requeue or to fence the batch.
@@ -339,34 +370,42 @@ func (p *publisher) broken(c *conn) {
 // finish records the completed batches in the history.
 func (p *publisher) finish(f *wire.Published) {
 	for _, d := range p.line.Finished() {
-		o := d.Item.Value
-		d.Err = p.checkInquired(o, d.Err)
-		if o.done != nil {
-			o.done(f, d.Err)
+		if d.Item.Independent > 0 {
+			p.finishShared(d)
 			continue
 		}
-		if p.mode == deduped && p.retryDedup(o, d.Err) {
-			continue
-		}
-		// An unknown outcome stays unknown, even if a restarted named publisher later fails the
-		// batch without sending it.
-		o.unknown = o.unknown || (d.Err != nil && d.Err.Class == code.ClassUnknown)
-		for i, id := range o.ids {
-			p.w.history.End(id, p.result(o, f, d.Err, i))
-		}
-		if d.Err == nil {
-			p.acked(o, f)
-		}
-		switch p.mode {
-		case conditional:
-			p.versions.learn(o, f, d.Err)
-		case named:
-			p.sequence.learn(d.Item.Sequence, f, d.Err)
-		default:
-		}
+		p.end(d.Item.Value, f, d.Err, d.Item.Sequence)
 	}
 	if p.sequence != nil {
 		p.sequence.check()
+	}
+}
+
+// end records the result of a write. sequence matters only to a named publisher.
+func (p *publisher) end(o *outgoing, f *wire.Published, err *code.Error, sequence uint64) {
+	err = p.checkInquired(o, err)
+	if o.done != nil {
+		o.done(f, err)
+		return
+	}
+	if p.mode == deduped && p.retryDedup(o, err) {
+		return
+	}
+	// An unknown outcome stays unknown, even if a restarted named publisher later fails the
+	// batch without sending it.
+	o.unknown = o.unknown || (err != nil && err.Class == code.ClassUnknown)
+	for i, id := range o.ids {
+		p.w.history.End(id, p.result(o, f, err, i))
+	}
+	if err == nil {
+		p.acked(o, f)
+	}
+	switch p.mode {
+	case conditional:
+		p.versions.learn(o, f, err)
+	case named:
+		p.sequence.learn(sequence, f, err)
+	default:
 	}
 }
 
@@ -437,35 +476,4 @@ func (p *publisher) result(o *outgoing, f *wire.Published, err *code.Error, i in
 		}
 	}
 	return a
-}
-
-// keys holds the versions that a conditional publisher knows of the shared keys.
-type keys struct {
-	p       *publisher
-	version map[string]uint64
-}
-
-func newKeys(p *publisher) *keys { return &keys{p: p, version: map[string]uint64{}} }
-
-func (k *keys) next() *outgoing {
-	p := k.p
-	key := fmt.Sprintf("shared/%d", p.w.rng.IntN(3))
-	r := p.record(key)
-	o := &outgoing{level: wire.AckDefault, conditions: []wire.Condition{{Version: k.version[key]}}}
-	v := history.Version(k.version[key])
-	o.add(p, r, history.Attempt{If: &v})
-	return o
-}
-
-// learn stores the version from a response.
-func (k *keys) learn(o *outgoing, f *wire.Published, err *code.Error) {
-	key := string(o.records[0].Key)
-	switch {
-	case err == nil && f != nil:
-		k.version[key] = f.BaseOffset + 1
-	case err != nil && err.Code == code.Conflict:
-		if have, ok := err.Details.Get(code.DetailLatest); ok {
-			k.version[key] = have
-		}
-	}
 }

@@ -170,6 +170,7 @@ func (w *world) drawPlan(o Options) {
 	w.plan.drawTiering(rand.New(rand.NewPCG(w.seed, 0x74696572)))
 	w.plan.drawFilters(rand.New(rand.NewPCG(w.seed, 0x66696c746572)))
 	w.plan.drawCalls(rand.New(rand.NewPCG(w.seed, 0x63616c6c)))
+	w.plan.drawSharing(rand.New(rand.NewPCG(w.seed, 0x7368617265)))
 	if erases(w.seed) {
 		w.plan.drawErasure(rand.New(rand.NewPCG(w.seed, 0x6572617365)))
 	}
