@@ -36,6 +36,8 @@ func mayDiffer(typeName, field string) bool {
 		return true // they keep rows that a later attempt has replaced; the latest ones are compared
 	case "shard.dedups.peak":
 		return true // it only decides when memory is freed
+	case "shard.dedupText.withKey":
+		return true // version 9 stores no key with an id, so a row from a note may match any key after a rise
 	case "group.router.changes":
 		return true // it counts calls, and is only compared with itself
 	}
