@@ -20,9 +20,9 @@ var ErrMaxFormat = errors.New("cannot hold the format version back")
 func ValidateMaxFormat(limit control.Format) error {
 	switch {
 	case limit < 0 || limit > control.NewestFormat():
-		return fmt.Errorf("%d is not a format version: want %d, or 0 for no limit", limit, control.NewestFormat())
+		return fmt.Errorf("%d is not a format version: want %d to %d, or 0 for no limit", limit, control.FormatMinimum, control.NewestFormat())
 	case limit != 0 && limit < control.FormatMinimum:
-		return fmt.Errorf("%w: max_format is %d, and this release runs only format version %d: "+
+		return fmt.Errorf("%w: max_format is %d, and this release needs at least format version %d: "+
 			"remove the setting; to keep the version, stay with the earlier release", ErrMaxFormat, limit, control.FormatMinimum)
 	}
 	return nil

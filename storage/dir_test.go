@@ -129,8 +129,8 @@ func TestDirRefuses(t *testing.T) {
 			}
 		}, storage.ErrIncomplete, []string{"identity.json", "shards", "from a backup"}},
 		"newer format": {node("b1"), identity(func(s string) string {
-			return strings.Replace(s, `"format_version": 9`, `"format_version": 10, "new_field": [1]`, 1)
-		}), storage.ErrNewerFormat, []string{"version 10", "up to 9"}},
+			return strings.Replace(s, `"format_version": 9`, `"format_version": 11, "new_field": [1]`, 1)
+		}), storage.ErrNewerFormat, []string{"version 11", "up to 10"}},
 		"no format":     {node("b1"), identity(func(string) string { return "{}" }), nil, []string{"a field is missing"}},
 		"unknown field": {node("b1"), identity(func(s string) string { return strings.Replace(s, "{", `{"x": 1,`, 1) }), nil, []string{`"x"`}},
 		"half a file":   {node("b1"), identity(func(s string) string { return s[:60] }), nil, []string{"identity.json", "from a backup"}},

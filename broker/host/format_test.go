@@ -33,9 +33,15 @@ func TestNoShardOpensBeforeTheDirectoryHasRecordedTheFormat(t *testing.T) {
 	if shards, err := r.Dir.List(); len(shards) > 0 || err != nil {
 		t.Errorf("the directory has the shards %v at format version %d (%v)", shards, r.Dir.Format(), err)
 	}
+	if r.Host.SharesIDs() {
+		t.Error("the host shares ids before the directory has recorded their version")
+	}
 	faults.Clear()
 	r.Shard(l.ID, 0) // without another change of the catalog
-	if version, err := storage.ReadFormat(mem, "/data"); version != int(control.FormatMinimum) {
+	if version, err := storage.ReadFormat(mem, "/data"); version != int(control.NewestFormat()) {
 		t.Errorf("the format version is %d (%v)", version, err)
+	}
+	if !r.Host.SharesIDs() {
+		t.Error("the host does not share ids")
 	}
 }

@@ -24,7 +24,7 @@ func (h *Host) newRecovery() *tierrecover.Service {
 		return nil
 	}
 	return tierrecover.New(tierrecover.Config{
-		Store: h.cfg.Tier.Store, Owner: h.TierOwner, Now: h.Time,
+		Store: h.cfg.Tier.Store, Owner: h.TierOwner, Now: h.Time, SharedIDs: h.SharesIDs,
 		NewCore: h.shards.NewDetachedCore, Copy: h.ledCopy,
 	})
 }

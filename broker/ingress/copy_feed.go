@@ -10,15 +10,28 @@ import (
 	"margay.dev/broker/internal/replication/copyfeed"
 	"margay.dev/broker/internal/shards/leader"
 	"margay.dev/wire"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
 // feedWrite is the size from which a round's events are written without waiting for more.
 const feedWrite = 64 << 10
 
+// mayReadFeed also refuses a copy that has yet to record the format version, so that it never holds newer batches
+// than its catalog permits.
+func (l *lane) mayReadFeed() error {
+	if err := l.mayReadCopies(); err != nil {
+		return err
+	}
+	if l.conn.srv.refusesOlder.Load() && !l.conn.agreed().Has(wire.FeatureIndependent) {
+		return code.New(code.Unavailable, "the copy must first take the catalog of format version %d", control.FormatSharedIDs)
+	}
+	return nil
+}
+
 // copyFeed returns the lane's feed, if the caller may use one.
 func (l *lane) copyFeed() (*copyfeed.Feed, error) {
-	if err := l.mayReadCopies(); err != nil {
+	if err := l.mayReadFeed(); err != nil {
 		return nil, err
 	}
 	if l.copies == nil {
@@ -57,7 +70,7 @@ func (l *lane) copyRound(ctx context.Context, corr uint64, f *wire.CopyRound) er
 		if len(buf) < feedWrite && e.Kind != wire.FeedRoundEnd {
 			return nil
 		}
-		if err := errors.Join(l.mayReadCopies(), ctx.Err()); err != nil { // the token may change
+		if err := errors.Join(l.mayReadFeed(), ctx.Err()); err != nil { // the token and the format version may change
 			return err
 		}
 		err := l.lane.Write(buf)

@@ -6,8 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/broker/ingress"
+	"margay.dev/broker/internal/hosttest"
+	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // The version and the features are those that the released programs offer.
@@ -42,4 +47,58 @@ func TestOnlyOutdatedClientsAreRefused(t *testing.T) {
 			t.Errorf("%s: got %v, want a fatal error with the remedy", tc.client, err)
 		}
 	}
+}
+
+func TestFormatWithSharedIDsServesNoOlderClient(t *testing.T) {
+	f := start(t, nil)
+	older := &wire.Hello{VersionMin: 1, VersionMax: 1, Features: 0x3baf44ffdf82afff, Client: "margay-go/0.14.0"}
+	_, current := f.client()
+	unauthenticated, authenticated := f.dial(), f.dial()
+	f.want(f.lane(unauthenticated), older, &wire.HelloOk{})
+	l := f.lane(authenticated)
+	f.want(l, older, &wire.HelloOk{})
+	f.want(l, &wire.Auth{Token: "t"}, &wire.AuthOk{})
+
+	f.server.RequireFormat(control.FormatMinimum)
+	if named := f.server.OlderClients(); len(named) != 1 || !strings.HasPrefix(named[0], `"margay-go/0.14.0" as default/test from 127.0.0.1:`) {
+		t.Errorf("the older clients are %q", named)
+	}
+	f.server.RequireFormat(control.FormatSharedIDs)
+	await.True(t, "the end of the older connections", func() bool { return authenticated.Err() != nil && unauthenticated.Err() != nil })
+	err := code.From(f.lane(f.dial()).Call(older, &wire.HelloOk{}))
+	if err == nil || err.Class != code.ClassFatal || !strings.Contains(err.Message, "upgrade the client") {
+		t.Errorf("got %v, want a fatal error with the remedy", err)
+	}
+	f.want(current, &wire.Ping{}, &wire.Pong{})
+}
+
+func TestClientsLearnOfARiseOnTheLaneOfTheirRoutes(t *testing.T) {
+	plane := hosttest.NewPlane()
+	plane.SetFormat(control.FormatMinimum)
+	f := &front{t: t, rig: hosttest.Start(t, memfs.New(nil), plane), ended: make(chan struct{})}
+	f.serve(func(cfg *ingress.Config) { cfg.Host = f.rig.Host })
+	var ok wire.HelloOk
+	wantGranted := func(when string, want bool) {
+		t.Helper()
+		if ok.Features.Has(wire.FeatureIndependent) != want {
+			t.Errorf("%s, the features are %#x", when, ok.Features)
+		}
+	}
+	hello, conn := wire.NewHello("test", wire.FeatureIndependent), f.dial()
+	l := f.lane(conn)
+	f.want(l, hello, &ok)
+	wantGranted("at version 9", false)
+	f.want(l, &wire.Auth{Token: "t"}, &wire.AuthOk{})
+	routes := f.lane(conn)
+	f.want(routes, &wire.Follow{}, &wire.Brokers{})
+
+	plane.SetFormat(control.FormatSharedIDs)
+	f.next(routes, &ok)
+	wantGranted("on the open lane", true)
+	later := f.lane(conn)
+	f.want(later, &wire.Follow{}, &wire.Brokers{})
+	f.next(later, &ok)
+	wantGranted("on a later lane", true)
+	f.want(f.lane(f.dial()), hello, &ok)
+	wantGranted("in a later handshake", true)
 }

@@ -122,11 +122,21 @@ func (c *Client) Open(ctx context.Context, broker string, request wire.ReadCopy)
 
 // Dial connects to the named broker, for [Stream.Send]. The caller must close the stream.
 func (c *Client) Dial(ctx context.Context, broker string) (*Stream, error) {
+	return c.DialAt(ctx, broker, control.NewestFormat())
+}
+
+// DialAt is like [Client.Dial], for a copy that has recorded a format version. The broker ends a feed before
+// it would send what that version does not permit.
+func (c *Client) DialAt(ctx context.Context, broker string, version control.Format) (*Stream, error) {
 	if broker == "" {
 		return nil, code.New(code.Unavailable, "the shard has no leader")
 	}
 	s := &Stream{client: c}
-	if err := s.start(ctx, broker); err != nil {
+	var offered wire.Features
+	if version >= control.FormatSharedIDs {
+		offered = wire.FeatureIndependent
+	}
+	if err := s.start(ctx, broker, offered); err != nil {
 		_, _ = c.address(ctx, broker, true) // it may have moved; the caller needs the first error
 		s.Close()
 		return nil, err
@@ -134,7 +144,7 @@ func (c *Client) Dial(ctx context.Context, broker string) (*Stream, error) {
 	return s, nil
 }
 
-func (s *Stream) start(ctx context.Context, broker string) error {
+func (s *Stream) start(ctx context.Context, broker string, offered wire.Features) error {
 	c := s.client
 	address, err := c.address(ctx, broker, false)
 	if err != nil {
@@ -156,7 +166,7 @@ func (s *Stream) start(ctx context.Context, broker string) error {
 	if err != nil {
 		return err
 	}
-	s.control, err = session.Greet(ctx, s.conn, "margay-copies", 0)
+	s.control, err = session.Greet(ctx, s.conn, "margay-copies", offered)
 	if err != nil {
 		return code.From(cmp.Or(ctx.Err(), err)) // an interrupt is not the broker's failure
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/controlplane"
 	"margay.dev/transfer/copies"
 	"margay.dev/wire"
 	"margay.dev/wire/control"
@@ -67,7 +68,10 @@ func (f *follower) keepLink(ctx, listed context.Context, broker string) {
 }
 
 func (f *follower) readLink(ctx, listed context.Context, broker string) error {
-	stream, err := f.Source.Dial(listed, broker)
+	// Batches must not overtake the catalog. If the primary were lost in between, a release without their
+	// version would accept the directory, and a promotion would keep the lower version.
+	version := ask(listed, f, func() control.Format { return controlplane.ExportFormat(&f.catalog.Export) })
+	stream, err := f.Source.DialAt(listed, broker, version)
 	if err != nil {
 		return err
 	}

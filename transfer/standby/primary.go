@@ -241,7 +241,7 @@ var ErrOldPrimary = errors.New("the primary's format version is too low")
 
 func checkPrimaryFormat(e *control.CatalogExport) error {
 	if version := controlplane.ExportFormat(e); version < control.FormatMinimum {
-		return fmt.Errorf("%w: it is %d, and this release follows only %d", ErrOldPrimary, version, control.FormatMinimum)
+		return fmt.Errorf("%w: it is %d, and this release needs at least %d", ErrOldPrimary, version, control.FormatMinimum)
 	}
 	return nil
 }

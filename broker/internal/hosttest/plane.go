@@ -47,6 +47,15 @@ func (p *Plane) Set(logs ...control.Log) {
 	p.changed = make(chan struct{})
 }
 
+// SetFormat changes the catalog's format version, and no log.
+func (p *Plane) SetFormat(version control.Format) {
+	p.mu.Lock()
+	p.snap.Format = version
+	logs := p.snap.Logs
+	p.mu.Unlock()
+	p.Set(logs...)
+}
+
 // Watch implements host.ControlPlane.
 func (p *Plane) Watch(ctx context.Context, after uint64) (brokerapi.Snapshot, error) {
 	for {

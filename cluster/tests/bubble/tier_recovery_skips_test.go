@@ -20,6 +20,7 @@ import (
 // importedNode returns a single node whose stream is being imported, and has a record at every third offset.
 func importedNode(t *testing.T, b *Bubble) (a *archive, offsets []uint64) {
 	a, ctx := newArchive(t, b), t.Context()
+	a.maxFormat = control.FormatMinimum // a later version has its own format of descriptions
 	a.startNode()
 	a.claim()
 	a.create(control.LogSpec{ImportSource: new("cluster/topic")})

@@ -35,6 +35,8 @@ type archive struct {
 	id     string
 	// numbers has the number of the value that [archive.write] has stored at each offset after a skip.
 	numbers map[uint64]uint64
+	// maxFormat is the setting of the next single node.
+	maxFormat control.Format
 }
 
 func newArchive(t *testing.T, b *Bubble) *archive {
@@ -70,7 +72,7 @@ func (a *archive) startNode() {
 		a.t.Skip("replaces a single node")
 	}
 	a.stopNode()
-	n := a.b.Start()
+	n := a.b.Start(func(cfg *node.Config) { cfg.MaxFormat = a.maxFormat })
 	n.Stop()
 	n.run = func(ctx context.Context, cfg node.Config) error {
 		a.mount(&cfg)

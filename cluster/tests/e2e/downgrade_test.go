@@ -33,9 +33,9 @@ func TestNewerFilesAreLeftAlone(t *testing.T) {
 	t.Run("the directory", func(t *testing.T) {
 		name := filepath.Join(p.Data(), "identity.json")
 		restore := change(t, name, func(b []byte) []byte {
-			return []byte(strings.Replace(string(b), `"format_version": 9`, `"format_version": 10`, 1))
+			return []byte(strings.Replace(string(b), `"format_version": 10`, `"format_version": 11`, 1))
 		})
-		wantRefusal(t, p, p.Data(), "version 10", "up to 9")
+		wantRefusal(t, p, p.Data(), "version 11", "up to 10")
 		restore()
 	})
 	t.Run("the catalog", func(t *testing.T) {

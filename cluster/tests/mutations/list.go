@@ -61,6 +61,7 @@ func mutations() []mutation {
 	all = append(all, selectionRules()...)
 	all = append(all, storedCatalogRules()...)
 	all = append(all, migrationRules()...)
+	all = append(all, formatRules()...)
 	all = append(all, storedContextRules()...)
 	all = append(all, storedIngressRules()...)
 	all = append(all, lockRules()...)

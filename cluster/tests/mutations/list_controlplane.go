@@ -43,7 +43,7 @@ func controlPlaneRules() []mutation {
 		},
 		{
 			name: "raise-a-format-that-is-held", why: "O6: the rise would lock out a process without it.",
-			file: internal + "coordinator/format_raise.go", old: "return step, c.formatView(st).checkRise(version)", new: "return step, nil",
+			file: internal + "coordinator/format_raise.go", old: "return step, c.formatView(tx.State).checkRise(version, readers)", new: "return step, nil",
 			caught: by("controlplane/internal/coordinator", "TestRefusedRiseNamesTheHolderAndLeavesNoTrace"),
 		},
 		{

@@ -134,8 +134,8 @@ func kafkaLoginRules() []mutation {
 		{
 			name: "kafka-suspend-a-remote-client",
 			why:  "Any client could keep its connection after its key is revoked.",
-			file: "broker/ingress/conn.go",
-			old:  "if l.conn.inProcess() {",
+			file: "broker/ingress/hello.go",
+			old:  "if c.inProcess() {",
 			new:  "if true {",
 
 			caught: by("broker/ingress", "TestRemoteClientIsNeverSuspended"),

@@ -42,7 +42,7 @@ func TestReleasedBinaryIsReplacedAllAtOnce(t *testing.T) {
 			}
 			r.Start(tc.processes...)
 			r.progress()
-			wantNewestFormat(t, siteOf(r.Cluster), dataDirs(r.Cluster)...)
+			wantFormat(t, siteOf(r.Cluster), dataDirs(r.Cluster)...)
 			r.standbyCatchesUp()
 			r.replaceStandby(process.Binary(t))
 			r.killAndRestart(r.Leader(control.PresetCache, 0))

@@ -62,10 +62,10 @@ func TestReleasedSpoolIsForwarded(t *testing.T) {
 			n.Stop()
 			must(t, os.WriteFile(filepath.Join(n.Dir(), spoolFile), readFile(t, fixture, spoolFile), 0o600))
 			n.StartAgain()
-			s := site{context: n.Context()}
+			s := site{context: n.Context(), newest: true}
 			await.Poll{Every: 50 * time.Millisecond}.True(t, "the trim's entry", func() bool { return auditedTrims(t, s) == 1 })
 			n.Restart()
-			wantNewestFormat(t, s, n.Dir())
+			wantFormat(t, s, n.Dir())
 			if trims := auditedTrims(t, s); trims != 1 {
 				t.Errorf("after a restart, the audit log has %d trims", trims)
 			}

@@ -107,17 +107,17 @@ func TestReleasedBinaryReturnsToANode(t *testing.T) {
 	runSteps(t, *released, old, "margay", writeSteps[:half])
 	old.Stop()
 	p := process.Start(t, process.Config{Data: old.Data()})
-	wantNewestFormat(t, site{context: p.Context()}, p.Data())
+	wantFormat(t, site{context: p.Context()}, p.Data())
 	runSteps(t, process.Binary(t), p, "margay", writeSteps[half:])
 	p.Stop()
 	old.Start()
 	runSteps(t, *released, old, "margay", readSteps)
 }
 
-// A node and a cluster that this tree has created need no setting to run on the release.
+// A node and a cluster that this tree has created with max_format run on the release.
 func TestReleasedBinaryServesWhatThisTreeCreated(t *testing.T) {
 	needReleased(t)
-	p := process.Start(t, process.Config{})
+	p := startHeld(t)
 	tiered := fillTiered(t, site{context: p.Context()})
 	p.Kill()
 	old := process.Start(t, process.Config{Binary: *released, Data: p.Data()})
@@ -127,7 +127,7 @@ func TestReleasedBinaryServesWhatThisTreeCreated(t *testing.T) {
 	in := install(t)
 	in.use("cp1", process.Binary(t))
 	in.use("b1", process.Binary(t))
-	c := cluster.Start(t, cluster.Config{Binary: in.launcher, Brokers: 1})
+	c := cluster.Start(t, cluster.Config{Binary: in.launcher, Brokers: 1, Settings: []string{heldSetting}})
 	operator.Run(t, c.Context(), 0, "stream", "create", "orders")
 	operator.Run(t, c.Context(), 0, "pub", "orders", "a")
 	for _, name := range []string{"b1", "cp1"} {
@@ -145,7 +145,7 @@ func TestReleasedBinaryServesARestoredBackup(t *testing.T) {
 	for name, binary := range map[string]string{"released": *released, "current": process.Binary(t)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p, backup := process.Start(t, process.Config{Binary: binary}), t.TempDir()
+			p, backup := process.Start(t, process.Config{Binary: binary, Args: []string{"--set", heldSetting}}), t.TempDir()
 			runSteps(t, binary, p, "margay", append(slices.Clip(writeSteps), step{command: "backup " + backup}))
 			step{command: "restore --check " + backup}.run(t, *released, "", "")
 

@@ -129,7 +129,7 @@ func (w *writer) finds(earlier map[string]string) {
 // the data directories of the brokers.
 func lasts(t *testing.T, s site, dirs []string, interruptions ...func(*writer)) {
 	t.Helper()
-	wantNewestFormat(t, s, dirs...)
+	wantFormat(t, s, dirs...)
 	w := newWriter(t, s)
 	defer w.conn.Close()
 	before := w.contents()
@@ -139,16 +139,20 @@ func lasts(t *testing.T, s site, dirs []string, interruptions ...func(*writer)) 
 	}
 	w.write()
 	w.finds(before)
-	wantNewestFormat(t, s, dirs...)
+	wantFormat(t, s, dirs...)
 }
 
-// wantNewestFormat checks the format version of the catalog and of data directories.
-func wantNewestFormat(t *testing.T, s site, dirs ...string) {
+// wantFormat checks the format version of the catalog and of data directories.
+func wantFormat(t *testing.T, s site, dirs ...string) {
 	t.Helper()
-	awaitFormat(t, s.control(t), control.NewestFormat())
+	want := control.FormatMinimum
+	if s.newest {
+		want = control.NewestFormat()
+	}
+	awaitFormat(t, s.control(t), want)
 	for _, dir := range dirs {
-		if format, err := storage.ReadFormat(vfs.OS(), dir); err != nil || control.Format(format) != control.NewestFormat() {
-			t.Errorf("%s has format version %d, want %d: %v", dir, format, control.NewestFormat(), err)
+		if format, err := storage.ReadFormat(vfs.OS(), dir); err != nil || control.Format(format) != want {
+			t.Errorf("%s has format version %d, want %d: %v", dir, format, want, err)
 		}
 	}
 }

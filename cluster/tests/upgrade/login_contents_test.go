@@ -132,7 +132,7 @@ func wantRefusal(t *testing.T, s site, auth scram.Auth) {
 
 func TestReleasedBinaryAcceptsTheLoginsOfThisTree(t *testing.T) {
 	needReleased(t)
-	p := process.Start(t, process.Config{})
+	p := startHeld(t)
 	runSteps(t, process.Binary(t), p, "margay", []step{{command: "stream create versions"}, {command: "pub versions v0 --key k"}})
 	logins := fillLogins(t, site{context: p.Context()})
 	p.Stop()

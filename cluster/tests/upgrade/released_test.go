@@ -29,6 +29,16 @@ func needReleased(t *testing.T) {
 	t.Parallel()
 }
 
+// heldSetting gives a new node or cluster of this tree the release's format version. Only then does it serve the
+// release's programs, and can it go back.
+const heldSetting = "max_format=9"
+
+// startHeld starts a single node of this tree with [heldSetting].
+func startHeld(t *testing.T) *process.Process {
+	t.Helper()
+	return process.Start(t, process.Config{Args: []string{"--set", heldSetting}})
+}
+
 // step is a command and its expected result. Output is compared only if want is set.
 type step struct {
 	command, stdin, want string
@@ -99,10 +109,10 @@ func runSteps(t *testing.T, binary string, p *process.Process, scheme string, st
 func TestReleasedBinaryDrivesServe(t *testing.T) {
 	needReleased(t)
 	for _, scheme := range []string{"margay", "margay+tls"} {
-		p := process.Start(t, process.Config{})
+		p := startHeld(t)
 		runSteps(t, *released, p, scheme, writeSteps)
 		runSteps(t, *released, p, scheme, readSteps)
-		awaitFormat(t, p.Control(), control.NewestFormat())
+		awaitFormat(t, p.Control(), control.FormatMinimum)
 	}
 }
 
@@ -124,7 +134,7 @@ func TestReleasedBinaryDataOpensAfterCrash(t *testing.T) {
 func TestReleasedBinaryMixesWithCurrentInCluster(t *testing.T) {
 	needReleased(t)
 	for _, binaries := range [][2]string{{*released, process.Binary(t)}, {process.Binary(t), *released}} {
-		c := cluster.Start(t, cluster.Config{Binary: binaries[0]})
+		c := cluster.Start(t, cluster.Config{Binary: binaries[0], Settings: []string{heldSetting}})
 		for _, s := range slices.Concat(writeSteps, readSteps) {
 			if s.command == "status" { // it fails while a replica catches up
 				c.Await("orders", local.Online)

@@ -32,6 +32,7 @@ type site struct {
 	kafka    []kgo.Opt // the seeds and any login; nil without a listener
 	listener []kgo.Opt // the seeds and TLS, for another login; nil in developer mode
 	restored bool      // the data comes from a restore or a promotion, which skips offsets
+	newest   bool      // this tree has created the site or raised its format version; otherwise that is the lowest
 }
 
 // leastSkip is less than any skip of a restore or a promotion, and more than a fixture has records.
@@ -78,11 +79,11 @@ func freeAddress(t *testing.T) string {
 }
 
 // startKafkaNode starts a single node with a Kafka listener. An empty binary means this tree's.
-func startKafkaNode(t *testing.T, binary string) (*process.Process, site) {
+func startKafkaNode(t *testing.T, binary string, settings ...string) (*process.Process, site) {
 	t.Helper()
 	address := freeAddress(t)
 	args := []string{"--kafka-dev", "--set", "kafka.listen=" + address, "--set", longSessionSetting}
-	p := process.Start(t, process.Config{Binary: binary, Args: args})
+	p := process.Start(t, process.Config{Binary: binary, Args: append(args, setFlags(settings)...)})
 	return p, site{context: p.Context(), kafka: []kgo.Opt{kgo.SeedBrokers(address)}}
 }
 

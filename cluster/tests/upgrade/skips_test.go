@@ -13,7 +13,7 @@ import (
 func TestReleasedBinaryPassesSkips(t *testing.T) {
 	needReleased(t)
 	backup := t.TempDir()
-	old := process.Start(t, process.Config{})
+	old := startHeld(t)
 	runSteps(t, process.Binary(t), old, "margay", []step{
 		{command: "stream create s"},
 		{command: "pub s a"},

@@ -24,7 +24,7 @@ func TestRecoverFromAReleasedStore(t *testing.T) {
 			config := filepath.Join(t.TempDir(), "margay.yaml")
 			must(t, os.WriteFile(config, []byte("tier:\n  url: file://"+store+"\n"), 0o600))
 			p := process.Start(t, process.Config{Args: []string{"--config", config}})
-			s := site{context: p.Context()}
+			s := site{context: p.Context(), newest: true}
 			api := s.control(t)
 			_, err := api.ClaimTier(within(t), control.TierClaimRequest{Force: true})
 			must(t, err)

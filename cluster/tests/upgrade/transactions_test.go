@@ -14,7 +14,7 @@ import (
 // A released client knows nothing of transactions, so it cannot filter their records.
 func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
 	needReleased(t)
-	c := cluster.Start(t, cluster.Config{Kafka: local.KafkaDev})
+	c := cluster.Start(t, cluster.Config{Kafka: local.KafkaDev, Settings: []string{heldSetting}})
 	k := kafkaClient(t, siteOf(c), kgo.TransactionalID("writer"), kgo.DefaultProduceTopic("orders"))
 	createTopic(t, k, "orders", 1, nil)
 	stage := func(value string) {
@@ -39,9 +39,9 @@ func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
 }
 
 // Released clients decode stored batches, which may have fields that they do not know.
-func TestReleasedBinaryReadsRecordsOfTheNewestFormat(t *testing.T) {
+func TestReleasedBinaryReadsRecordsOfThisTree(t *testing.T) {
 	needReleased(t)
-	p, s := startKafkaNode(t, "")
+	p, s := startKafkaNode(t, "", heldSetting)
 	fillKafka(t, s)
 	steps := []step{
 		{command: "sub mixed --from earliest --end", want: "n k"},

@@ -19,7 +19,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// nextFormat is a version that no release has yet.
+// nextFormat is the version that an upgraded cluster lacks.
 const nextFormat = control.FormatMinimum + 1
 
 var (
@@ -110,6 +110,17 @@ func TestRefusedRiseNamesTheHolderAndLeavesNoTrace(t *testing.T) {
 		}, code.Unsupported, []string{"b2"}},
 		"b2 is down":            {func(r *rig) { r.nodes["b2"].down = true }, code.Unavailable, nil},
 		"cp2 has not responded": {func(r *rig) { r.instances = []brokerapi.Instance{{URL: "cp2"}} }, code.Unavailable, nil},
+		"b2 serves clients or gateways of an earlier release, which you must upgrade or stop: shop": {func(r *rig) {
+			r.nodes["b2"].olderClients = []string{"shop"}
+		}, code.Unsupported, nil},
+		"standby b runs a release": {func(r *rig) { // it has gone back, and nothing else in its report differs
+			r.must(r.ReportStandby(r.ctx, "b", control.StandbyReport{}, nextFormat))
+			r.must(r.ReportStandby(r.ctx, "b", control.StandbyReport{}, 0))
+		}, code.Unsupported, nil},
+		"standby b has not reported": {func(r *rig) {
+			r.must(r.ReportStandby(r.ctx, "b", control.StandbyReport{}, nextFormat))
+			time.Sleep(control.StandbySilence)
+		}, code.Unsupported, nil},
 		"cp2 runs a release": {func(r *rig) {
 			r.instances = []brokerapi.Instance{{URL: "cp2", Responded: true, Formats: withoutNextFormat}}
 		}, code.Unsupported, nil},
@@ -121,6 +132,54 @@ func TestRefusedRiseNamesTheHolderAndLeavesNoTrace(t *testing.T) {
 				r.refused(r.raise(), c.want, text)
 				r.expectFormat(control.FormatMinimum, c.inStatus...)
 				r.must(r.restartWith("b1", withoutNextFormat))
+			})
+		})
+	}
+}
+
+func TestRiseFollowsTheUpgradeOfClientsAndStandbysAtOnce(t *testing.T) {
+	withNextRelease(t, func(r *rig) {
+		r.nodes["b2"].olderClients = []string{"shop"}
+		r.must(r.ReportStandby(r.ctx, "b", control.StandbyReport{}, 0))
+		r.run(1)
+		r.beat()
+		time.Sleep(time.Millisecond)
+		r.nodes["b2"].olderClients = nil // its latest heartbeat still names the client
+		r.must(r.ReportStandby(r.ctx, "b", control.StandbyReport{}, nextFormat))
+		r.must(r.raise())
+		r.expectFormat(nextFormat)
+	})
+}
+
+func TestOnlyANewClusterStartsAtTheNewestFormat(t *testing.T) {
+	for name, c := range map[string]struct {
+		first  fakeNode
+		before func(*rig) // runs before the first broker has registered
+		want   control.Format
+	}{
+		"new":                        {fakeNode{newDirectory: true}, func(*rig) {}, nextFormat},
+		"broker has max_format":      {fakeNode{newDirectory: true, formats: heldBack}, func(*rig) {}, control.FormatMinimum},
+		"instance has max_format":    {fakeNode{newDirectory: true}, func(r *rig) { r.Formats = heldBack }, control.FormatMinimum},
+		"directory is not new":       {fakeNode{}, func(*rig) {}, control.FormatMinimum},
+		"catalog has another broker": {fakeNode{newDirectory: true}, func(r *rig) { r.wipe("b1") }, control.FormatMinimum},
+		"catalog was lost under a running broker": {fakeNode{newDirectory: true}, func(r *rig) {
+			time.AfterFunc(brokerapi.HeartbeatInterval, func() {
+				_, _ = r.heartbeat(r.ctx, caller{node: "b1", head: store.Head{Version: 99, Tag: "lost"}}, brokerapi.Report{})
+			})
+		}, control.FormatMinimum},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, 1, control.Log{Replicas: 1}, func(r *rig) {
+				empty, err := store.Open(r.ctx, noBackend{}, store.Options{})
+				r.must(err)
+				r.must(migrate.Run(r.ctx, empty, ""))
+				r.use(empty)
+				r.nodes = map[string]*fakeNode{"b2": &c.first}
+				c.before(r)
+				r.wipe("b2")
+				if snap := r.snapshot(); snap.Format != c.want || snap.NextFormat != 0 {
+					t.Errorf("got version %d, rising to %d; want %d", snap.Format, snap.NextFormat, c.want)
+				}
 			})
 		})
 	}
@@ -189,10 +248,14 @@ func TestCatalogFromBeforeARiseLearnsTheFormatFromABroker(t *testing.T) {
 
 func TestSingleNodeRisesInOneCommit(t *testing.T) {
 	withRig(t, 1, control.Log{Replicas: 1}, func(r *rig) {
-		r.Coordinator = New(r.store, slog.New(slog.DiscardHandler), func() brokerapi.Report { return brokerapi.Report{} })
+		report := brokerapi.Report{Node: "b1", OlderClients: []string{"shop"}}
+		r.Coordinator = New(r.store, slog.New(slog.DiscardHandler), func() brokerapi.Report { return report })
 		r.Formats = withNextFormat
 		before := r.store.Head().Version
 		_, err := r.RaiseFormat(r.ctx, nextFormat)
+		r.refused(err, code.Unsupported, "shop")
+		report.OlderClients = nil
+		_, err = r.RaiseFormat(r.ctx, nextFormat)
 		r.must(err)
 		if snap := r.snapshot(); snap.Format != nextFormat || snap.Version != before+1 {
 			t.Errorf("the format version is %d after %d commits", snap.Format, snap.Version-before)

@@ -64,11 +64,13 @@ type fakeNode struct {
 	rack                 string
 	disk                 int64 // bytes above its reserve; zero if it reports no free space
 	readOnly             bool  // it records no format version
+	olderClients         []string
+	newDirectory         bool
 }
 
 var orders = catalog.Name{Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace, Name: "orders"}
 
-// withRig runs f with brokers b1, b2, ... and a log named orders. The cluster has the newest format
+// withRig runs f with brokers b1, b2, ... and a log named orders. The cluster has the lowest format
 // version, and the replicas elect their leaders.
 func withRig(t *testing.T, brokers int, l control.Log, f func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
@@ -129,6 +131,7 @@ func (r *rig) restart(node string) error {
 	n := r.nodes[node]
 	next := brokerapi.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: rand.Text()}
 	registration := brokerapi.Registration{Node: brokerapi.Node{ID: node, Rack: n.rack}, Replaces: n.incarnation.StartID, Formats: cmp.Or(n.formats, control.SupportedFormats(0))}
+	registration.NewDirectory = n.newDirectory
 	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, registration)
 	if err == nil {
 		n.incarnation, n.down = next, false
@@ -150,7 +153,7 @@ func (r *rig) beat() {
 		}
 	}
 	for name, n := range r.nodes {
-		h := brokerapi.Heartbeat{Node: name, Incarnation: n.incarnation, Applied: snap.Version, Stopping: n.stopping}
+		h := brokerapi.Heartbeat{Node: name, Incarnation: n.incarnation, Applied: snap.Version, Stopping: n.stopping, OlderClients: n.olderClients}
 		for peer, p := range r.nodes {
 			if p.down || (p.cutOff && peer != name) {
 				h.Unreachable = append(h.Unreachable, peer)

@@ -162,6 +162,9 @@ func (st *State) admitNew(l *control.Log, earlier int) error {
 	if err := st.CheckWritable(); err != nil { // creations share a commit, which has no intent
 		return err
 	}
+	if err := st.checkLogFormat(l); err != nil {
+		return err
+	}
 	if err := st.admitScopes(l); err != nil {
 		return err
 	}

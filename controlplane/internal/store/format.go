@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -61,6 +62,18 @@ func (st *State) decodeFeature(r Row) (func(), error) {
 
 // RequiredFormat returns the version that a process must support to take part in the cluster.
 func (st *State) RequiredFormat() control.Format { return max(st.Format, st.NextFormat) }
+
+// maxUnsharedDedupIDs is the highest max_dedup_ids that release 0.14 accepts.
+const maxUnsharedDedupIDs = 2_000_000
+
+// checkLogFormat refuses settings that need a higher format version.
+func (st *State) checkLogFormat(l *control.Log) error {
+	if l.MaxDedupIDs > maxUnsharedDedupIDs && st.RequiredFormat() < control.FormatSharedIDs {
+		return code.New(code.Unsupported, "max_dedup_ids above %d needs format version %d: run `margay format raise %[2]d --yes`",
+			maxUnsharedDedupIDs, control.FormatSharedIDs)
+	}
+	return nil
+}
 
 // RaiseFormat sets [State.Format] and [State.NextFormat] to at least the given versions. Pass zero to
 // leave either as it is. A transaction must call it at most once with effect.

@@ -83,6 +83,9 @@ func (s *Store) Update(ctx context.Context, n catalog.Name, version uint64, chan
 		if l.ID != have.ID || catalog.NameOf(&l) != n || l.Shards != have.Shards || l.Deleted {
 			return errors.New("id, name and shards cannot change")
 		}
+		if err := tx.checkLogFormat(&l); err != nil {
+			return err
+		}
 		l.Version = tx.next.Version
 		l = tx.PutLog(Log{Log: l})
 		return nil

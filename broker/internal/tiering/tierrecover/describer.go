@@ -41,7 +41,8 @@ type Describer struct {
 	// The task owns these.
 	earlier   []span
 	former    *limits
-	inherited bool // earlier and former are set
+	sharedIDs bool // the replaced description had [sharedIDsFormat]
+	inherited bool // the fields above are set
 
 	wanted  atomic.Pointer[described]
 	repeat  atomic.Bool
@@ -141,13 +142,17 @@ func (d *Describer) write(ctx context.Context) error {
 			return err
 		}
 		d.earlier, d.inherited = old.keptBy(wanted.view.Lineage()), true
-		d.former = old.formerLimits(owner)
+		d.former, d.sharedIDs = old.formerLimits(owner), old.sharesIDs()
+	}
+	format := wanted.format()
+	if d.sharedIDs || s.cfg.SharedIDs() { // after the restore of an older backup, the later objects remain
+		format = sharedIDsFormat
 	}
 	if own := limitsOf(wanted.log); own.raisedTo(d.former) == own {
 		d.former = nil
 	}
 	data, err := json.Marshal(description{
-		Format: wanted.format(), Owner: owner, Written: s.cfg.Now().UTC(), Log: *wanted.log, span: spanOf(wanted.view),
+		Format: format, Owner: owner, Written: s.cfg.Now().UTC(), Log: *wanted.log, span: spanOf(wanted.view),
 		Earlier: d.earlier, Former: d.former,
 	})
 	if err != nil {

@@ -18,8 +18,10 @@ import (
 
 const (
 	descriptionFormat = 1
-	// skipsFormat replaces it if the shard may have skips. Both numbers are read alike.
+	// skipsFormat replaces it if the shard may have skips. All numbers are read alike.
 	skipsFormat = 2
+	// sharedIDsFormat replaces both if the objects may hold what [control.FormatSharedIDs] permits.
+	sharedIDsFormat = 3
 
 	maxDescriptionBytes = 1 << 20
 	describedOpenings   = 256 // the latest ones; they must reach back to the newest object
@@ -94,6 +96,9 @@ func (d *description) keptBy(log shard.Lineage) []span {
 	return kept
 }
 
+// sharesIDs reports whether the objects may need [control.FormatSharedIDs]. d may be nil.
+func (d *description) sharesIDs() bool { return d != nil && d.Format >= sharedIDsFormat }
+
 // supersedes reports whether d has later settings than other, which may be nil.
 func (d *description) supersedes(other *description) bool {
 	switch {
@@ -117,7 +122,7 @@ func readDescription(ctx context.Context, store tier.Store, ref control.ShardRef
 	var d description
 	parsed := json.Unmarshal(data, &d) == nil
 	switch {
-	case d.Format > skipsFormat:
+	case d.Format > sharedIDsFormat:
 		return nil, fmt.Errorf("read %s from %s: a later release has written it, in format %d", name, store, d.Format)
 	case !parsed || !d.valid(ref.Log):
 		return nil, nil

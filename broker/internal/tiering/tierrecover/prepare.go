@@ -75,6 +75,9 @@ type preparation struct {
 func (p *preparation) newCore() *shard.Core { return p.service.cfg.NewCore(&p.order.Log) }
 
 func (p *preparation) run(ctx context.Context) (err error) {
+	if err := p.checkFormat(ctx); err != nil {
+		return err
+	}
 	// The objects first: one that the leader uploads after the view was taken would look like another history.
 	var found storedShard
 	if err := found.listObjects(ctx, p.service.cfg.Store, p.ref); err != nil {
@@ -111,6 +114,18 @@ func (p *preparation) run(ctx context.Context) (err error) {
 		return err
 	}
 	return p.storeJoined(ctx, &found)
+}
+
+// checkFormat refuses objects that the cluster's format version does not permit. A recovery never raises it.
+func (p *preparation) checkFormat(ctx context.Context) error {
+	if p.service.cfg.SharedIDs() {
+		return nil
+	}
+	d, err := readDescription(ctx, p.service.cfg.Store, p.ref)
+	if d.sharesIDs() {
+		return fmt.Errorf("its objects need format version %d: run `margay format raise %[1]d --yes`", control.FormatSharedIDs)
+	}
+	return err
 }
 
 func (p *preparation) lose(what ...string) { p.plan.Losses = append(p.plan.Losses, what...) }

@@ -46,6 +46,8 @@ type Config struct {
 	Store tier.Store
 	Owner func() (owner tier.Owner, known bool)
 	Now   func() time.Time
+	// SharedIDs reports whether the broker has [control.FormatSharedIDs]. A rise replaces each [Describer.Settings].
+	SharedIDs func() bool
 	// NewCore returns an empty core for a log's settings.
 	NewCore func(*control.Log) *shard.Core
 	// Copy describes the broker's copy of a shard that it leads. While that is opening, ok is false.

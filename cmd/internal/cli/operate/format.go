@@ -24,9 +24,11 @@ func (a *app) formatCommand() *cobra.Command {
 runs only a later version. It never falls, and releases without the new version refuse the data, so take a
 backup first.
 
-Every process must be up and support the version. Otherwise the command names those that hold it back.
-It can be repeated. "margay status" shows the version.`,
-		Example:     command.Examples("format raise", "9 --yes", "9 --yes --output json"),
+Version 10 makes dedup ids faster, and stops an id from dropping a record with another key.
+
+Every process must be up and support the version. So must every connected client and gateway, and every
+listed standby. Otherwise the command names those that hold it back. It can be repeated. "margay status" shows the version.`,
+		Example:     command.Examples("format raise", "10 --yes", "10 --yes --output json"),
 		Args:        cobra.ExactArgs(1),
 		Annotations: command.Writes(),
 	}

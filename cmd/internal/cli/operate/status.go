@@ -188,6 +188,10 @@ func (a *app) formatRows(f control.StatusFormat) (rows [][]string) {
 	rows = append(rows, []string{"format", fmt.Sprintf("version %d of %d", f.Version, f.Supported)})
 	if f.Next != 0 {
 		rows = append(rows, []string{"", fmt.Sprintf("rising to %d: releases without it are already refused", f.Next)})
+	} else if f.Version < control.FormatSharedIDs {
+		rows = append(rows,
+			[]string{"", "`margay format raise 10` makes dedup ids faster, and stops an id from dropping a record with another key"},
+			[]string{"", "it closes the way back to release 0.14, and refuses that release's clients, gateways and standbys"})
 	}
 	for _, h := range f.HeldBy {
 		rows = append(rows, []string{"", "held back: " + a.Conn.Shown(h.Name+" "+h.Reason)})
