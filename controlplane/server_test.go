@@ -233,3 +233,22 @@ func TestCloseEndsWatch(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestOnlyANewDirectoryGivesItsCatalogTheNewestFormat(t *testing.T) {
+	for name, c := range map[string]struct{ recorded, limit, want control.Format }{
+		"new directory":           {want: control.NewestFormat()},
+		"new, with max_format":    {limit: control.FormatMinimum, want: control.FormatMinimum},
+		"upgraded, catalog lost":  {recorded: control.FormatMinimum, want: control.FormatMinimum},
+		"version 6, catalog lost": {recorded: 6, want: control.FormatMinimum},
+		"raised, catalog lost":    {recorded: control.NewestFormat(), want: control.NewestFormat()},
+	} {
+		s, err := New(t.Context(), Config{Dir: t.TempDir(), Node: "n1", RecordedFormat: c.recorded, MaxFormat: c.limit})
+		if err != nil {
+			t.Fatal(err)
+		}
+		snap, err := s.Watch(t.Context(), 0)
+		if err := errors.Join(err, s.Close()); err != nil || snap.Format != c.want {
+			t.Errorf("%s: got version %d, %v; want %d", name, snap.Format, err, c.want)
+		}
+	}
+}
