@@ -62,7 +62,7 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	if ms := grace.Milliseconds(); ms < 0 || ms > math.MaxUint32 {
 		return nil, code.New(code.BadRequest, "last will: grace period %v is out of range", grace)
 	}
-	if rec.DedupID != "" || rec.alone() {
+	if rec.careful() || rec.options.sequenced {
 		return nil, code.New(code.BadRequest, "a last will cannot have a dedup id, conditions or a sequence")
 	}
 	if rec.options.isCall() {
@@ -116,7 +116,7 @@ func (l *LastRecord) build(rec *Record, info *wire.LogInfo) error {
 	}
 	l.request.ID = l.c.rng.Uint64() // never zero
 	b := batch.NewBuilder(l.c.limits())
-	if err := b.Add(rec.encode(time.Now())); err != nil {
+	if err := rec.addTo(b, time.Now()); err != nil {
 		return refusal(err)
 	}
 	built, err := b.Build(l.request.ID, 1, batch.None)

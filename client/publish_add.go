@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -17,30 +16,34 @@ import (
 // add appends a record to the open batch. The caller has charged its size, and must release it on
 // error.
 func (l *lane) add(rec *Record, size int64) (Future, error) {
-	if rec.alone() {
+	if l.needsOwnBatch(rec) {
 		single := []Record{*rec}
 		single[0].options.apart = true
 		f, err := l.addBatch(single, []int{0}, size, nil)
 		return Future{f: f}, err
 	}
 	now := time.Now()
-	enc := rec.encode(now)
+	careful := rec.careful()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
 		return Future{}, errLaneEnded
 	}
-	if l.open != nil && (l.open.call != rec.options.call || l.open.count >= batchRecords || int64(l.open.builder.Size())+size > l.maxBatchBytes) {
+	switch f := l.open; {
+	case f == nil:
+	case f.call != rec.options.call, f.count >= batchRecords, int64(f.builder.Size())+size > l.maxBatchBytes:
+		l.seal()
+	case (careful || f.careful) && !l.mayShare(rec):
 		l.seal()
 	}
 	if l.open == nil {
 		l.open = l.begin(now)
 	}
-	err := l.open.builder.Add(enc)
+	err := rec.addTo(l.open.builder, now)
 	if errors.Is(err, batch.ErrFull) && l.open.count > 0 {
 		l.seal()
 		l.open = l.begin(now)
-		err = l.open.builder.Add(enc)
+		err = rec.addTo(l.open.builder, now)
 	}
 	if err != nil {
 		if l.open.count == 0 {
@@ -52,6 +55,10 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 	f := Future{f: l.open, index: uint32(l.open.count)}
 	l.open.derived(rec, l.open.count)
 	l.open.noteDeadline(rec, now)
+	if careful {
+		l.open.careful = true
+		l.open.noteCareful(rec, l.open.count)
+	}
 	l.open.count++
 	l.open.call = rec.options.call
 	l.open.shardKeyed = l.open.shardKeyed || rec.ShardKey != nil
@@ -80,7 +87,7 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 		}
 	}
 	for n, i := range pick {
-		if err := f.builder.Add(recs[i].encode(now)); err != nil {
+		if err := recs[i].addTo(f.builder, now); err != nil {
 			l.r.builders.put(f.builder)
 			if errors.Is(err, batch.ErrFull) {
 				return nil, code.New(code.TooLarge, "publish batch: the records of shard %d do not fit one batch", l.shard)
@@ -91,11 +98,8 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 		f.noteDeadline(&recs[i], now)
 		f.count++
 		f.keyless = f.keyless || recs[i].free()
-		f.item.Elsewhere = f.item.Elsewhere || recs[i].DedupID != ""
 		f.item.Sequence = recs[i].options.sequence
-		if o := &recs[i].options; o.conditional {
-			f.item.Conditions = append(f.item.Conditions, wire.Condition{Record: uint32(n), Version: o.version, Generation: o.generation})
-		}
+		f.noteCareful(&recs[i], n)
 	}
 	first := &recs[pick[0]]
 	f.bound = !first.options.apart || first.options.sequenced || first.options.version != 0 || first.options.log != nil
@@ -146,6 +150,9 @@ func (l *lane) seal() {
 		return
 	}
 	l.open = nil
+	if f.careful {
+		f.sealCareful()
+	}
 	f.item.Value, f.item.Deadline = f, f.deadline
 	lineOf(l).Push(&f.item)
 	if f.keyless {

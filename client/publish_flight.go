@@ -24,6 +24,7 @@ type flight struct {
 	// lane changes only if the batch leaves an unavailable shard.
 	lane atomic.Pointer[lane]
 	mobility
+	sharing
 	// builder holds the records until the batch is first written, encoded its bytes from then on.
 	builder *batch.Builder
 	encoded batch.Batch
@@ -41,7 +42,8 @@ type flight struct {
 	out      []left
 	deadline time.Time
 	// bound is set if the batch must not be redirected to a recreated log, and shardKeyed if a
-	// record had a ShardKey. After a redirect, moved holds the future of each record.
+	// record had a ShardKey. After a redirect, moved holds the future of each record, or the
+	// zero value for a record that has stayed.
 	bound, shardKeyed bool
 	moved             []Future
 
@@ -96,11 +98,7 @@ func (f *flight) encode(it *item, pool *builders, c Compression) error {
 
 // stored records the batch's acknowledgement.
 func (f *flight) stored(p *wire.Published) {
-	f.ack = Ack{
-		Shard: f.lane.Load().shard, Offset: p.BaseOffset, Generation: p.Generation, AppendTime: time.UnixMicro(p.AppendTime),
-		Replicas: int(p.Replicas), Flushed: p.Reached.Has(wire.ReachedFlushed),
-		Committed: p.Reached.Has(wire.ReachedCommitted), Duplicate: p.Reached.Has(wire.ReachedDuplicate),
-	}
+	f.ack = f.ackOf(new(order.First(p)))
 	if f.call.KeepMs != 0 {
 		f.ack.LogTag = tagOf(f.lane.Load().r.info.Log)
 	}
@@ -109,35 +107,61 @@ func (f *flight) stored(p *wire.Published) {
 
 // result returns the outcome of the record at index. It is valid once done is closed.
 func (f *flight) result(index uint32) (Ack, error) {
-	if f.moved != nil {
+	if f.hasMoved(index) {
 		return f.moved[index].Wait(context.Background()) // it is done
 	}
-	if f.err != nil {
-		f.heard.Store(true)
-		if _, err := f.place(index); err != nil {
-			return Ack{}, err
-		}
-		return Ack{}, f.err
-	}
 	at, err := f.place(index)
-	if err != nil {
-		f.heard.Store(true)
+	switch {
+	case err != nil:
 		return Ack{}, err
+	case f.err != nil:
+		return Ack{}, f.err
+	case f.outcomes != nil:
+		return f.ackOf(&f.outcomes[index]), nil
 	}
 	a := f.ack
 	a.Offset += uint64(at)
 	return a, nil
 }
 
+func (f *flight) hasMoved(index uint32) bool { return f.moved != nil && f.moved[index] != Future{} }
+
+// wait returns the outcome of the record at index, to a caller that reports for the whole batch.
 func (f *flight) wait(ctx context.Context, index uint32) (Ack, error) {
+	if err := f.await(ctx); err != nil {
+		f.unwaited.addAll()
+		return Ack{}, err
+	}
+	ack, err := f.result(index)
+	if err != nil {
+		f.heard.Store(true)
+	}
+	return ack, err
+}
+
+// waitForOne is like wait, for the caller of one record.
+func (f *flight) waitForOne(ctx context.Context, index uint32) (Ack, error) {
+	if err := f.await(ctx); err != nil {
+		f.unwaited.add(index)
+		return Ack{}, err
+	}
+	ack, err := f.result(index)
+	if err != nil {
+		f.hear(index)
+	}
+	return ack, err
+}
+
+// await waits until the flight is done. It returns an error only if ctx ends first.
+func (f *flight) await(ctx context.Context) error {
 	select {
 	case <-f.done:
-		return f.result(index)
+		return nil
 	default:
 	}
 	select {
 	case <-f.done:
-		return f.result(index)
+		return nil
 	case <-ctx.Done():
 		f.unawaited.Store(true)
 		f.abandoned.Store(true)
@@ -147,13 +171,16 @@ func (f *flight) wait(ctx context.Context, index uint32) (Ack, error) {
 			cause := fmt.Errorf("%w; last error: %w", ctx.Err(), last)
 			err = code.New(err.Code, "publish to shard %d: the record is still being retried: %w", l.shard, cause)
 		}
-		return Ack{}, l.p.c.explain(err, link.Publishing, l.r.info.Log, l.shard)
+		return l.p.c.explain(err, link.Publishing, l.r.info.Log, l.shard)
 	}
 }
 
 // failure returns the error of the finished batch, or of the first record removed from it.
 func (f *flight) failure() error {
 	f.heard.Store(true)
+	if err := f.firstUnreported(); err != nil {
+		return err
+	}
 	for i := range f.moved {
 		if _, err := f.result(uint32(i)); err != nil {
 			return err
@@ -182,7 +209,7 @@ func (f Future) Wait(ctx context.Context) (Ack, error) {
 	case f.f == nil:
 		return Ack{}, errClosed("an uninitialized Future")
 	}
-	ack, err := f.f.wait(ctx, f.index)
+	ack, err := f.f.waitForOne(ctx, f.index)
 	if err == nil {
 		return ack, nil
 	}
@@ -318,7 +345,7 @@ func (p *Publisher) awaitFlights(ctx context.Context) (pending int64) {
 // hasUnknownFailure reports whether a publish has failed, and the application has no reason to suspect it.
 func (p *Publisher) hasUnknownFailure() bool {
 	f := p.failed.Load()
-	return f != nil && !f.heard.Load() && !f.abandoned.Load()
+	return f != nil && !f.suspected()
 }
 
 // mayCommit waits for the earlier asynchronous publishes, and reports whether an automatic commit may pass the

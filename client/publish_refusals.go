@@ -8,6 +8,7 @@ import (
 	"sort"
 	"time"
 
+	"margay.dev/client/internal/order"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -67,13 +68,24 @@ func (f *flight) leaveOut(err *Error, pool *builders) bool {
 	if f.alone || f.encoded == nil {
 		return false
 	}
-	first, ok := culprit(f.encoded, err)
-	if !ok || first >= uint64(f.encoded.Count()) {
+	refusals := refusedIn(f.encoded, err)
+	switch first, named := culprit(f.encoded, err); {
+	case tooManyIDs(f.encoded, err):
+		for r := range f.encoded.DedupIDs() {
+			refusals[r.Index] = err
+		}
+	case named && first < uint64(len(refusals)):
+		refusals[first] = err
+	default:
 		return false
 	}
-	refusals := refusedIn(f.encoded, err)
-	refusals[first] = err
 	return slices.Contains(refusals, nil) && f.remove(refusals, pool)
+}
+
+// tooManyIDs reports whether a refusal may be that of a full table of dedup ids, which does not concern the
+// batch's records without an id. If it has another cause, those are refused again.
+func tooManyIDs(b batch.Batch, err *Error) bool {
+	return b.HasIDs() && err.Code == code.TooMany && !err.Details.Set.Has(code.DetailIndex)
 }
 
 // leaveOutUnmatched handles a batch that is out of order and also has unmatched records, and reports whether it
@@ -86,7 +98,7 @@ func (l *lane) leaveOutUnmatched(ticket uint64, err *Error) bool {
 	}
 	var whole *Error // set if no record remains
 	amended := lineOf(l).Amend(ticket, func(f *flight) bool {
-		if f.alone || f.encoded == nil { // it may be a duplicate by its dedup id, which the shard has not checked
+		if f.alone || f.independent() || f.encoded == nil { // it may be a duplicate by its dedup id, which the shard has not checked
 			return false
 		}
 		refusals := refusedIn(f.encoded, err)
@@ -117,7 +129,7 @@ func refusedIn(b batch.Batch, err *Error) []*Error {
 			own := *err
 			refusals[i] = own.With(code.DetailIndex, uint64(i))
 		default:
-			refusals[i] = errUnmatched(m.Key, i)
+			refusals[i] = order.Unmatched(m.Key, i)
 		}
 	}
 }
@@ -137,6 +149,9 @@ func (f *flight) remove(refusals []*Error, pool *builders) bool {
 // forget removes the refused records from the flight's lists, and notes their errors. refusals has an element
 // for each record that was still in the batch.
 func (f *flight) forget(refusals []*Error) {
+	if f.independent() {
+		f.leaveOutIndependent(refusals)
+	}
 	var out []left
 	var derives []wire.Derive
 	var began []time.Time
@@ -176,6 +191,7 @@ func refill(b *batch.Builder, from batch.Batch, refusals []*Error) error {
 	if err != nil {
 		return err
 	}
+	b.ShareIDs()
 	records := from.Records()
 	for i := 0; ; i++ {
 		var rec batch.Record

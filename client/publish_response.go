@@ -22,6 +22,9 @@ func (s *publishStream) handle(h wire.Header, body []byte) error {
 		if err := wire.ParseFrame(h, &s.published, body); err != nil {
 			return err
 		}
+		if refusal := s.published.Refusal; refusal != nil {
+			return s.refused(h.Corr, s.classify(refusal.Err()), &s.published)
+		}
 		s.useful.Store(true)
 		return s.stored(h.Corr, &s.published)
 	case h.Type == wire.TypeWaiting:
@@ -46,7 +49,7 @@ func (s *publishStream) parseError(corr uint64, body []byte) error {
 		// The token expired, perhaps while the machine slept. Retry with the renewed one.
 		err.Class = Refused
 	}
-	return s.refused(corr, err)
+	return s.refused(corr, err, nil)
 }
 
 // checkOwed rejects a response to a batch that was not sent, which could otherwise finish a batch
@@ -82,6 +85,9 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 	if err := s.checkOwed(ticket); err != nil {
 		return err
 	}
+	if err := lineOf(l).Note(ticket, p); err != nil {
+		return err
+	}
 	now := time.Now()
 	s.noteResponse(ticket, nil, now)
 	lineOf(l).Acknowledged(ticket, now)
@@ -94,12 +100,18 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 	return nil
 }
 
-func (s *publishStream) refused(ticket uint64, err *Error) error {
+// refused processes the error of a batch. p is the response that has carried it, or nil for an error frame.
+func (s *publishStream) refused(ticket uint64, err *Error, p *wire.Published) error {
 	l := s.l
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := s.checkOwed(ticket); err != nil {
 		return err
+	}
+	if p != nil {
+		if err := lineOf(l).Note(ticket, p); err != nil {
+			return err
+		}
 	}
 	s.noteResponse(ticket, err, time.Now())
 	if lineOf(l).Requeue(ticket, err, (*flight).awaited) || l.leaveOutUnmatched(ticket, err) {
@@ -168,6 +180,9 @@ func (l *lane) settles(ticket uint64) bool {
 func (l *lane) finish(p *wire.Published) {
 	for _, d := range lineOf(l).Finished() {
 		f := d.Item.Value
+		if f.independent() {
+			f.decide(d.Err)
+		}
 		switch f.err = d.Err; {
 		case d.Err == nil:
 			f.stored(p)
@@ -184,6 +199,9 @@ func (l *lane) finish(p *wire.Published) {
 
 // complete makes a flight's outcome final and releases its memory.
 func (p *Publisher) complete(r *route, f *flight) {
+	if f.outcomes != nil {
+		f.listFailures()
+	}
 	if f.err != nil || len(f.out) > 0 {
 		p.remember(f)
 	}

@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"margay.dev/client/internal/settle"
@@ -245,16 +244,6 @@ func (q *Queue) Dropped(ctx context.Context) (uint64, error) {
 func IsUnmatched(err error) bool {
 	e := AsError(err)
 	return e != nil && e.Code == code.NotFound && e.Details.Set.Has(code.DetailIndex)
-}
-
-// errUnmatched returns the error of a record that a broker's refusal lists as unmatched, but does not describe.
-func errUnmatched(key []byte, index int) *Error {
-	subject := "a message without a key"
-	if key != nil {
-		subject = fmt.Sprintf("the key %.200q", key)
-	}
-	return code.New(code.NotFound, "push refused: no group selects %s: create a group for it, or change the queue's setting unmatched", subject).
-		With(code.DetailIndex, uint64(index))
 }
 
 // Purge permanently deletes every message that was pushed before the call, whether it is ready, delayed, in

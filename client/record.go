@@ -5,6 +5,7 @@ package client
 import (
 	"errors"
 	"time"
+	"unsafe"
 
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -40,9 +41,12 @@ type Record struct {
 	// Priority is from 0 to 9. Consumer groups deliver higher priorities first.
 	Priority uint8
 	// DedupID, of 1 to 128 bytes, deduplicates publishes from any process. Within the stream's
-	// dedup window after the first record, others with the same id are acknowledged as duplicates
-	// with its offset. Deduplication is per shard, so always use the same key for an id. Without a
-	// key, the id picks the shard. It is stored as the first header, dedup-id.
+	// dedup window after the first record, others with the same id and the same Key are acknowledged
+	// as duplicates with its offset. Two records with one key, or with none, therefore need different
+	// ids. Under format version 9, a shard compares only the ids.
+	//
+	// Deduplication is per shard, so a repeat needs the same ShardKey. Without any key, the id picks
+	// the shard. The id is stored as the first header, dedup-id.
 	DedupID string
 
 	// Where and when the record was stored.
@@ -125,19 +129,31 @@ const (
 	AckQuorum  = wire.AckQuorum
 )
 
-func (r *Record) encode(now time.Time) batch.Record {
+// addTo adds the record to a batch. The caller decides whether a record with a dedup id may share that.
+func (r *Record) addTo(b *batch.Builder, now time.Time) error {
 	stamp := r.Timestamp
 	if stamp.IsZero() {
 		stamp = now
 	}
-	headers := kafkaextras.Renumber(r.Headers)
-	if r.DedupID != "" {
-		headers = append([]Header{{Key: batch.DedupHeader, Value: []byte(r.DedupID)}}, headers...)
+	rec := batch.Record{
+		Key: r.Key, Value: r.Value, Headers: kafkaextras.Renumber(r.Headers), Timestamp: stamp.UnixMicro(),
+		Delay: r.Delay, TTL: r.TTL, Priority: r.Priority,
 	}
-	return batch.Record{
-		Key: r.Key, Value: r.Value, Headers: headers, Timestamp: stamp.UnixMicro(), Delay: r.Delay, TTL: r.TTL,
-		Priority: r.Priority,
+	if r.DedupID == "" {
+		return b.Add(rec)
 	}
+	headers := append(make([]Header, 0, usualHeaders), Header{Key: batch.DedupHeader, Value: r.dedupBytes()})
+	rec.Headers = append(headers, rec.Headers...)
+	b.ShareIDs()
+	return b.Add(rec)
+}
+
+// usualHeaders is how many headers, including the dedup id, [Record.addTo] holds without an allocation.
+const usualHeaders = 8
+
+// dedupBytes returns the dedup id without a copy. The result must not be changed.
+func (r *Record) dedupBytes() []byte {
+	return unsafe.Slice(unsafe.StringData(r.DedupID), len(r.DedupID))
 }
 
 // size returns an upper bound on the record's encoded size, which is charged to the client's
@@ -166,7 +182,7 @@ func (r *Record) binding() (key []byte, ok bool) {
 	case r.Key != nil:
 		return r.Key, true
 	case r.DedupID != "":
-		return []byte(r.DedupID), true
+		return r.dedupBytes(), true
 	}
 	return nil, false
 }
@@ -177,11 +193,8 @@ func (r *Record) free() bool {
 	return !bound && !r.options.sequenced && r.options.attempt == nil
 }
 
-// alone reports whether the record needs a batch of its own, because the broker accepts or refuses
-// it individually.
-func (r *Record) alone() bool {
-	return r.DedupID != "" || r.options.conditional || r.options.sequenced || r.options.apart
-}
+// careful reports whether the leader may decide not to store the record, because of its dedup id or condition.
+func (r *Record) careful() bool { return r.DedupID != "" || r.options.conditional }
 
 // restore moves a received record's dedup id from its headers to DedupID, and marks its null headers.
 func (r *Record) restore() {

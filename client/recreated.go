@@ -113,7 +113,7 @@ func (x *redirect) pending() []*flight {
 func (x *redirect) offer(f *flight) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.sealed || f.bound || len(f.derives)+len(f.out) > 0 {
+	if x.sealed || f.bound || len(f.derives) > 0 || (len(f.out) > 0 && !f.independent()) {
 		return false
 	}
 	x.flights = append(x.flights, f)
@@ -187,7 +187,8 @@ func (p *Publisher) successor(old *route) *route {
 }
 
 // requeue adds the flight's records to the new log's lanes. The flight keeps its error if they would
-// get the wrong default TTL or shard there.
+// get the wrong default TTL or shard there. In an independent batch, a record stays if it has an outcome
+// of its own, or expects a version of the deleted log.
 func (f *flight) requeue(old, next *route) {
 	rehashed := len(next.lanes) > 1 && old.info.Partitioner != next.info.Partitioner
 	resharded := rehashed || len(old.lanes) != len(next.lanes)
@@ -199,7 +200,15 @@ func (f *flight) requeue(old, next *route) {
 		return
 	}
 	f.err = nil
-	for i := range recs {
+	f.moved = make([]Future, f.count)
+	for index := range uint32(f.count) {
+		i, removed := f.place(index)
+		if f.independent() {
+			if removed != nil || f.expectsVersion(i) || !logGone(f.outcomes[index].Err) {
+				continue
+			}
+			f.outcomes[index].Err = nil
+		}
 		l := next.laneOf(&recs[i])
 		if !resharded {
 			l = next.lanes[f.lane.Load().shard]
@@ -208,7 +217,7 @@ func (f *flight) requeue(old, next *route) {
 		if err != nil {
 			moved = Future{err: code.From(err)}
 		}
-		f.moved = append(f.moved, moved)
+		f.moved[index] = moved
 	}
 }
 
@@ -222,10 +231,11 @@ func (f *flight) records(pool *builders) (recs []Record, _ error) {
 		if more, err := reader.Next(&b); !more {
 			return recs, err
 		}
+		_, conditional := f.condition(uint32(len(recs)))
 		rec := Record{
 			Key: b.Key, Value: b.Value, Headers: slices.Clone(b.Headers), Timestamp: time.UnixMicro(b.Timestamp),
 			Delay: b.Delay, TTL: b.TTL, Priority: b.Priority,
-			options: recordOptions{conditional: len(f.item.Conditions) > 0, call: f.call}, // only IfAbsent is redirected
+			options: recordOptions{conditional: conditional, call: f.call}, // only IfAbsent is redirected
 		}
 		if len(f.began) > 0 {
 			rec.options.began = f.began[len(recs)]

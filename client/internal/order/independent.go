@@ -33,6 +33,11 @@ type Outcome struct {
 	Reached            wire.Reached
 }
 
+// First returns the outcome of the first record that a response acknowledges as stored.
+func First(p *wire.Published) Outcome {
+	return Outcome{Offset: p.BaseOffset, Generation: p.Generation, AppendTime: p.AppendTime, Replicas: p.Replicas, Reached: p.Reached}
+}
+
 // verdict is what the responses have reported about an independent batch.
 type verdict struct {
 	winners Outcome // outcome of the first winner
@@ -85,7 +90,7 @@ func (it *Item[T]) fits(p *wire.Published) bool {
 
 // update merges a response with the duplicates that earlier ones have reported.
 func (v *verdict) update(p *wire.Published) {
-	v.winners = Outcome{Offset: p.BaseOffset, Generation: p.Generation, AppendTime: p.AppendTime, Replicas: p.Replicas, Reached: p.Reached}
+	v.winners = First(p)
 	duplicates := v.losers
 	v.losers = make([]loser, len(p.Losers))
 	for i, x := range p.Losers {
@@ -126,7 +131,7 @@ func (it *Item[T]) Outcomes(err *code.Error, sent batch.Batch) []Outcome {
 		case lost && v.losers[before].isDuplicate():
 			outcomes[i] = v.losers[before].original()
 		case !decided:
-			outcomes[i].Err = Alone(err)
+			outcomes[i].Err = alone(err)
 		case lost:
 			outcomes[i].Err = it.loss(v.losers[before], keys)
 		default:
@@ -210,14 +215,17 @@ func keysOf(b batch.Batch, n int) [][]byte {
 	return keys
 }
 
-// Alone returns the error of a shared batch as a record would get it in a batch of its own.
-func Alone(err *code.Error) *code.Error {
+// alone returns the error of a shared batch as a record would get it in a batch of its own.
+func alone(err *code.Error) *code.Error {
 	if !err.Details.Set.Has(code.DetailIndex) {
 		return err
 	}
 	own := *err
-	own.Details.Refused = code.Indexes{}
-	return own.With(code.DetailIndex, 0)
+	own.Details.Refused, own.Details.Index = code.Indexes{}, 0
+	if err.Code == code.PermissionDenied { // the broker names the record only if others may be allowed
+		own.Details.Set &^= 1 << code.DetailIndex
+	}
+	return &own
 }
 
 // LeaveOut removes the records that have a refusal from an independent batch, for [Line.Amend]. refusals has an
@@ -241,7 +249,7 @@ func (it *Item[T]) LeaveOut(refusals []*code.Error) (removed []Outcome) {
 		case err != nil && duplicate:
 			removed = append(removed, it.verdict.losers[at].original())
 		case err != nil:
-			removed = append(removed, Outcome{Err: Alone(err)})
+			removed = append(removed, Outcome{Err: alone(err)})
 		case duplicate:
 			losers = append(losers, it.verdict.losers[at])
 			losers[len(losers)-1].Record = uint8(kept)
