@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/wire"
+	"margay.dev/wire/code"
 )
 
 // SubscribeTimeout shortens a timeout that tests should not wait for.
@@ -41,6 +42,27 @@ func Remembered(c *Client) (publishers, handles int) {
 	c.caches.prune()
 	return len(c.publishers), len(c.queues.byName) + len(c.caches.byName)
 }
+
+// HoldOpenBatches keeps an idle publisher from sending, as a pause after a refusal does, until release is called.
+func HoldOpenBatches(p *Publisher) (release func()) {
+	l := p.route.Load().lanes[0]
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	line := lineOf(l)
+	line.Push(&item{Value: l.begin(time.Now()), Deadline: time.Now().Add(time.Hour)})
+	it, _ := line.Take(time.Now())
+	line.Failed(it.Ticket, code.New(code.Overloaded, "held").Retry(time.Hour), time.Now())
+	line.Withdraw(func(*flight) bool { return true })
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		line.RetryBy(time.Now())
+		l.signal()
+	}
+}
+
+// HasUnknownFailure reports whether a failed publish keeps cursors from being committed automatically.
+func HasUnknownFailure(p *Publisher) bool { return p.hasUnknownFailure() }
 
 // AddAsync queues an increment with an initial TTL.
 func AddAsync(ctx context.Context, k *Cache, key string, ttl time.Duration) Future {

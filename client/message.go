@@ -94,7 +94,7 @@ func (m *Message) Suspect() bool {
 
 // DedupID returns an id that is the same for every delivery of the message to this group. Use it as
 // the [Record.DedupID] of a resulting record, so that reprocessing within the dedup window stores
-// no duplicate. For several records, add a distinct suffix to each.
+// no duplicate. For several records with one key, or with none, add a distinct suffix to each.
 //
 // Unlike [Message.ID], it is new for a message that reuses the offset of a lost one. Its length varies, up
 // to 85 bytes.

@@ -143,7 +143,7 @@ func (p *Publisher) anyStored(ctx context.Context, r *route, recs []Record) (boo
 }
 
 // probe asks the lanes' shards whether rec is a duplicate, and returns the flight of one that has it.
-// The record needs its key only for the broker's check of permissions.
+// The record needs its key, because a duplicate has the same id and the same key.
 func (p *Publisher) probe(ctx context.Context, r *route, lanes []*lane, rec Record) (found *flight, err error) {
 	rec.options.probe = true
 	flights := make([]*flight, len(lanes))

@@ -191,7 +191,9 @@ func refill(b *batch.Builder, from batch.Batch, refusals []*Error) error {
 	if err != nil {
 		return err
 	}
-	b.ShareIDs()
+	if from.HasIDs() {
+		b.ShareIDs()
+	}
 	records := from.Records()
 	for i := 0; ; i++ {
 		var rec batch.Record

@@ -64,6 +64,8 @@ func (l *lane) mayShare(rec *Record) bool {
 		return false
 	case len(l.r.lanes) > 1 && (f.keyless || rec.free()): // a careful record would pin it to an unavailable shard
 		return false
+	case l.p.cfg.compression != NoCompression && f.item.Elsewhere != (rec.DedupID != ""):
+		return false // a batch with a dedup id is not compressed
 	default: // each of these keeps a whole batch from a recreated log
 		return f.bound == (rec.options.log != nil) && f.shardKeyed == (rec.ShardKey != nil)
 	}

@@ -19,10 +19,11 @@ import (
 	"margay.dev/wire/code"
 )
 
-// A record with a condition gets its own batch. The records of one call for one shard share a
-// batch.
+// Under format version 9, a record with a condition gets its own batch. The records of one call for one shard
+// share a batch.
 func TestConditionalRecordGetsItsOwnBatch(t *testing.T) {
 	b := fakebroker.New(t)
+	b.Lack(wire.FeatureIndependent)
 	b.AddLog(stream, 1)
 	release := holdAll(b)
 	defer release()
@@ -58,6 +59,7 @@ func TestConditionalRecordGetsItsOwnBatch(t *testing.T) {
 // A conflict reports the key's current version and does not delay later records.
 func TestConflictReportsTheCurrentVersion(t *testing.T) {
 	b := fakebroker.New(t)
+	b.Lack(wire.FeatureIndependent)
 	b.AddLog(stream, 1)
 	b.Script(func(s *fakebroker.Script) {
 		s.Publish = func(p fakebroker.Publish) (v fakebroker.Verdict) {

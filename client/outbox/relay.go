@@ -196,11 +196,7 @@ func newPublisher(c *client.Client, log string) *client.Publisher {
 	return c.Publisher(log,
 		// The client's default may be a weaker ack, after which a deleted row could be lost.
 		client.WithAck(client.AckDefault),
-		client.WithDeliveryTimeout(deliveryTimeout),
-		// The dedup ids make a repetition safe. With sequences too, a shard would refuse the records that
-		// follow a duplicate. Each repeated row would take a round trip, and the last ones could miss the
-		// dedup window.
-		client.WithoutIdempotence())
+		client.WithDeliveryTimeout(deliveryTimeout))
 }
 
 func (r *relay) startRounds(ctx context.Context) {
@@ -210,7 +206,7 @@ func (r *relay) startRounds(ctx context.Context) {
 		r.running++
 		now := time.Now()
 		next := &round{
-			table: r.table, slots: r.slots, log: l.name, client: r.client, publisher: l.publisher, logger: r.logger,
+			table: r.table, slots: r.slots, log: l.name, publisher: l.publisher, logger: r.logger,
 			held: l.held.at(now), undeleted: l.undeleted, limit: &l.limit, mayScanFar: !now.Before(l.scanFarAt),
 		}
 		retry := next.held.empty()

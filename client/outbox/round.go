@@ -38,7 +38,6 @@ type round struct {
 	table      table
 	slots      *slots
 	log        string
-	client     *client.Client
 	publisher  *client.Publisher // the log's own, which outlives the round
 	logger     *slog.Logger
 	held       holds             // the work to pass over
@@ -46,10 +45,9 @@ type round struct {
 	limit      *rowLimit         // the log's own; the round updates it
 	mayScanFar bool              // the round may look beyond a page that has given it rows
 
-	stop      <-chan struct{}     // closed when the relay ends
-	startBy   time.Time           // no publish starts after this time
-	lookupErr error               // the failure to find the log, which applies to all rows
-	extra     []*client.Publisher // see [round.spread]
+	stop      <-chan struct{} // closed when the relay ends
+	startBy   time.Time       // no publish starts after this time
+	lookupErr error           // the failure to find the log, which applies to all rows
 	outcome
 }
 
@@ -72,7 +70,6 @@ func (r *round) run(ctx context.Context) outcome {
 	if r.slots.acquire(ctx) != nil {
 		return outcome{}
 	}
-	defer r.closeExtra(ctx)
 	err := r.table.transact(context.WithoutCancel(ctx), r.move)
 	r.slots.release()
 	r.remember(err == nil)

@@ -5,14 +5,15 @@ package outbox
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire"
 	"margay.dev/wire/await"
-	"margay.dev/wire/code"
 )
 
 const testLog = "default/default/events"
@@ -20,7 +21,7 @@ const testLog = "default/default/events"
 // publishRows publishes n rows of the given size as a new relay does. Each call uses the same dedup ids.
 func publishRows(ctx context.Context, t *testing.T, c *client.Client, n, size int) (stored int) {
 	t.Helper()
-	r := &round{slots: newSlots(), log: testLog, client: c, publisher: newPublisher(c, testLog)}
+	r := &round{slots: newSlots(), log: testLog, publisher: newPublisher(c, testLog)}
 	var rows []*row
 	for i := range n {
 		rec := client.Record{Value: make([]byte, size), DedupID: fmt.Sprint(i)}
@@ -38,13 +39,18 @@ func publishRows(ctx context.Context, t *testing.T, c *client.Client, n, size in
 func newBroker(t *testing.T, shards int) (*fakebroker.Broker, *client.Client) {
 	t.Helper()
 	b := fakebroker.New(t)
+	return b, connect(t, b, shards)
+}
+
+func connect(t *testing.T, b *fakebroker.Broker, shards int) *client.Client {
+	t.Helper()
 	b.AddLog(testLog, shards)
 	c, err := client.Connect(await.Within(t), b.Address(), client.WithCA(b.CA), client.WithToken("secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	return b, c
+	return c
 }
 
 // silenceFirstShard makes shard 0 withhold its responses.
@@ -59,15 +65,6 @@ func silenceFirstShard(t *testing.T, b *fakebroker.Broker) {
 	})
 }
 
-func TestRepeatedRowsAreSentOnce(t *testing.T) {
-	b, c := newBroker(t, 1)
-	first := publishRows(t.Context(), t, c, 100, 10)
-	second := publishRows(t.Context(), t, c, 100, 10)
-	if sent := len(b.Publishes()); second == 0 || sent != first+second {
-		t.Errorf("%d publishes were sent for %d rows and %d repetitions", sent, first, second)
-	}
-}
-
 func TestRoundSendsLittleUntilItIsAcknowledged(t *testing.T) {
 	const size = 64 << 10
 	b, c := newBroker(t, 1)
@@ -75,37 +72,40 @@ func TestRoundSendsLittleUntilItIsAcknowledged(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	publishRows(ctx, t, c, 20, size)
-	if sent := len(b.Publishes()) * size; sent > 128<<10 {
+	sent := 0
+	for _, p := range b.Publishes() {
+		sent += p.Count * size
+	}
+	if sent > 128<<10 {
 		t.Errorf("%d bytes were sent without an acknowledgement", sent)
 	}
 }
 
-func TestBacklogIsNotLimitedToOnePublishersWindow(t *testing.T) {
+func TestBacklogSharesBatches(t *testing.T) {
 	b, c := newBroker(t, 1)
 	silenceFirstShard(t, b)
-	await.True(t, "a round with more than twice four rows in flight", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		defer cancel()
-		before := len(b.Publishes())
-		publishRows(ctx, t, c, 8*rowsPerPublisher, 10)
-		return len(b.Publishes())-before > 8
+	const rows = 200
+	ctx, cancel := context.WithCancel(t.Context())
+	var round sync.WaitGroup
+	defer round.Wait()
+	defer cancel()
+	round.Go(func() { publishRows(ctx, t, c, rows, 10) })
+	await.True(t, "a batch of several rows", func() bool {
+		return slices.ContainsFunc(b.Publishes(), func(p fakebroker.Publish) bool { return p.Count > 1 })
 	})
 }
 
-func TestBacklogIsPublishedIfExtraPublishersCannotFindTheLog(t *testing.T) {
-	b, c := newBroker(t, 1)
-	var found atomic.Bool
-	b.Script(func(s *fakebroker.Script) {
-		s.Lookup = func(string) error {
-			if found.Swap(true) {
-				return code.New(code.BadRequest, "refused") // as a publish's error, it would reject the row
-			}
-			return nil
+func TestBacklogIsPublishedUnderFormatVersion9(t *testing.T) {
+	b := fakebroker.New(t)
+	b.Lack(wire.FeatureIndependent)
+	c := connect(t, b, 1)
+	for range 2 { // the second round repeats the rows
+		if stored := publishRows(t.Context(), t, c, 50, 10); stored == 0 {
+			t.Error("no row was acknowledged")
 		}
-	})
-	const rows = 2 * rowsPerPublisher
-	if stored := publishRows(t.Context(), t, c, rows, 10); stored != rows {
-		t.Errorf("%d of %d rows were stored", stored, rows)
+	}
+	if slices.ContainsFunc(b.Publishes(), func(p fakebroker.Publish) bool { return p.Count > 1 }) {
+		t.Error("rows have shared a batch")
 	}
 }
 
@@ -134,7 +134,7 @@ func TestSilentShardDoesNotTakeTheWindowOfAnother(t *testing.T) {
 	await.True(t, "all rows of shard 1", func() bool {
 		sent := 0
 		for _, p := range b.Publishes() {
-			sent += int(p.Shard)
+			sent += int(p.Shard) * p.Count
 		}
 		return sent == want
 	})

@@ -49,8 +49,7 @@ type row struct {
 	err   error // why the row was rejected, or why it still waits; nil if it was not tried
 	late  bool  // the round had no time left to try it
 
-	publisher *client.Publisher // set by [round.spread]
-	inFlight  *client.Future    // set if the publish has outlasted the round's transaction
+	inFlight *client.Future // set if the publish has outlasted the round's transaction
 
 	record client.Record
 	size   int // bytes of the record's contents

@@ -32,7 +32,6 @@ func (r *round) publish(ctx context.Context, rows []*row) {
 	for _, c := range chainsOf(rows) {
 		shards[c[0].shard] = append(shards[c[0].shard], c)
 	}
-	r.extra = r.spread(ctx, shards)
 	var senders sync.WaitGroup
 	for _, chains := range shards {
 		senders.Go(func() { r.send(ctx, chains, initialWindow/len(shards)) })
@@ -123,7 +122,7 @@ func (r *round) start(ctx context.Context, row *row) (_ client.Future, sent bool
 	case now.After(r.startBy): // a relay that was frozen may have lost its lock by now
 		row.late = true
 	case ctx.Err() == nil && !r.stopping():
-		return row.publisher.PublishAsync(ctx, rec), true
+		return r.publisher.PublishAsync(ctx, rec), true
 	}
 	return client.Future{}, false
 }

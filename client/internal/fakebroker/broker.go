@@ -132,7 +132,7 @@ type Publish struct {
 	Values                     []string
 	Conditions                 []wire.Condition
 	Derives                    []wire.Derive
-	DedupID                    string
+	DedupID                    string // set only if the batch has one record
 }
 
 // Verdict decides the outcome of a publish. The zero value stores and acknowledges it.
@@ -140,6 +140,8 @@ type Verdict struct {
 	// Err is the response. If Apply is set, the batch is stored anyway.
 	Err   *code.Error
 	Apply bool
+	// Losers lists the records of an independent batch that lose, unless they are duplicates.
+	Losers []wire.Loser
 	// Hold delays this response, and the later ones of its shard, until it is closed.
 	Hold <-chan struct{}
 	// Early applies a settlement before the Hold.
@@ -169,8 +171,8 @@ type Shard struct {
 	Cursor     uint64 // where durable subscriptions resume; commits do not move it
 	next       uint64 // offset
 	producers  map[uint64]*producer
-	ids        map[string]batch.Batch // the first record of each dedup id
-	cuts       map[uint64]uint64      // truncation offset by generation
+	ids        map[recordID]original
+	cuts       map[uint64]uint64 // truncation offset by generation
 }
 
 type producer struct {
@@ -297,7 +299,7 @@ func (b *Broker) AddCache(name string, shards int) *Log { return b.add(name, sha
 func (b *Broker) add(name string, shards int, keep wire.Keep) *Log {
 	l := &Log{ID: batch.NewLogID(), Name: name, keep: keep}
 	for range shards {
-		l.Shards = append(l.Shards, &Shard{Generation: 1, producers: map[uint64]*producer{}, ids: map[string]batch.Batch{}, cuts: map[uint64]uint64{}})
+		l.Shards = append(l.Shards, &Shard{Generation: 1, producers: map[uint64]*producer{}, ids: map[recordID]original{}, cuts: map[uint64]uint64{}})
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -369,20 +369,20 @@ func (b *Broker) publish(responsesOf func(shard uint32) *responses, h wire.Heade
 	}
 	a := heldResponse{hold: v.Hold, kill: v.Kill, twice: v.Twice, before: v.Before, corr: corr}
 	if v.Err == nil || v.Apply {
-		ok, err := b.apply(&f, bt)
+		ok, err := b.apply(&f, bt, v.Losers)
 		a.frame = ok
 		if err != nil {
 			a.frame = wire.NewError(err)
 		}
 	}
 	if v.Err != nil {
-		a.frame = wire.NewError(v.Err)
+		a.frame = b.refusalOf(&f, bt, v.Err)
 	}
 	out.queue <- a
 }
 
 // apply is the leader's rule for idempotent producers.
-func (b *Broker) apply(f *wire.Publish, bt batch.Batch) (*wire.Published, error) {
+func (b *Broker) apply(f *wire.Publish, bt batch.Batch, scripted []wire.Loser) (*wire.Published, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	l := b.byID[f.Log]
@@ -392,6 +392,7 @@ func (b *Broker) apply(f *wire.Publish, bt batch.Batch) (*wire.Published, error)
 	s := l.Shards[f.Shard]
 	var reached wire.Reached
 	var sums []int64
+	sent := bt
 	id, seq := bt.ProducerID(), bt.ProducerSequence()
 	if id != 0 {
 		p := s.producers[id]
@@ -408,11 +409,26 @@ func (b *Broker) apply(f *wire.Publish, bt batch.Batch) (*wire.Published, error)
 			return nil, code.New(code.OutOfOrder, "after %d", p.last).With(code.DetailLastSequence, p.last)
 		}
 	}
-	if d := string(bt.DedupID()); reached == 0 && d != "" {
-		if first := s.ids[d]; first != nil {
-			reached, bt = wire.ReachedDuplicate, first
-		} else {
-			s.ids[d] = bt
+	if reached == 0 && bt.HasIDs() && !f.Independent && bt.Count() > 1 {
+		return nil, code.New(code.BadRequest, "several records share a batch with a dedup id")
+	}
+	if reached == 0 && (f.Independent || bt.HasIDs()) {
+		fates := batch.PackFates(s.fates(bt, scripted))
+		switch losers := fates.Losers(); {
+		case losers == 0:
+		case !f.Independent:
+			x := s.losers(bt, fates, nil)[0]
+			return &wire.Published{
+				BaseOffset: x.Value, Generation: x.Generation, AppendTime: x.AppendTime, Count: 1,
+				Replicas: 1, Reached: wire.ReachedDuplicate | wire.ReachedFlushed | wire.ReachedCommitted,
+			}, nil
+		case losers == bt.Count():
+			return withoutWinner(s.losers(bt, fates, scripted)), nil
+		default:
+			var err error
+			if bt, err = batch.NewBuilder(batch.Limits{}).Winners(bt, fates); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if reached == 0 && len(f.Derives) > 0 {
@@ -433,11 +449,13 @@ func (b *Broker) apply(f *wire.Publish, bt batch.Batch) (*wire.Published, error)
 	}
 	if reached == 0 {
 		s.store(bt)
+		s.rememberIDs(bt)
 		b.changed.Broadcast()
 	}
 	return &wire.Published{
 		BaseOffset: bt.BaseOffset(), Generation: bt.Generation(), AppendTime: bt.AppendTime(), Count: uint32(bt.Count()),
 		Replicas: 1, Reached: reached | wire.ReachedFlushed | wire.ReachedCommitted, Sums: sums,
+		Losers: s.losers(sent, bt.Fates(), scripted),
 	}, nil
 }
 

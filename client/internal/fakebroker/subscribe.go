@@ -214,7 +214,7 @@ func (b *Broker) Feed(l *Log, shard int, vals ...string) {
 	if err != nil {
 		b.tb.Fatal(err)
 	}
-	if _, err := b.apply(&wire.Publish{Log: l.ID, Shard: uint32(shard)}, bt); err != nil {
+	if _, err := b.apply(&wire.Publish{Log: l.ID, Shard: uint32(shard)}, bt, nil); err != nil {
 		b.tb.Fatal(err)
 	}
 }

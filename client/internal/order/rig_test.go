@@ -36,6 +36,26 @@ type frame struct {
 
 // publish reports a duplicate if it has the batch, or another of its dedup group.
 func (s *shard) publish(f frame) (duplicate bool, err *code.Error) {
+	if retry, err := s.checkSequence(f); retry || err != nil {
+		return retry, err
+	}
+	if s.groups[f.group] {
+		s.pass(f)
+		return true, nil
+	}
+	if f.head.Probe != 0 {
+		return false, code.New(code.NotFound, "no duplicate").With(code.DetailIndex, 0)
+	}
+	return false, s.store(f)
+}
+
+func (s *shard) pass(f frame) {
+	if f.head.Passable {
+		s.passed[f.id] = max(s.passed[f.id], f.seq)
+	}
+}
+
+func (s *shard) checkSequence(f frame) (retry bool, err *code.Error) {
 	passed, passes := s.passed[f.id]
 	switch last, known := s.last[f.id]; {
 	case s.refuse:
@@ -51,17 +71,12 @@ func (s *shard) publish(f frame) (duplicate bool, err *code.Error) {
 	case known && (f.pre != last || f.seq <= last):
 		return false, code.New(code.OutOfOrder, "gap").With(code.DetailLastSequence, last)
 	}
-	if s.groups[f.group] {
-		if f.head.Passable {
-			s.passed[f.id] = max(passed, f.seq)
-		}
-		return true, nil
-	}
-	if f.head.Probe != 0 {
-		return false, code.New(code.NotFound, "no duplicate").With(code.DetailIndex, 0)
-	}
+	return false, nil
+}
+
+func (s *shard) store(f frame) *code.Error {
 	if _, known := s.last[f.id]; f.id != 0 && !known && f.pre != 0 {
-		return false, code.New(code.ProducerUnknown, "the first stored batch passes none")
+		return code.New(code.ProducerUnknown, "the first stored batch passes none")
 	}
 	delete(s.passed, f.id)
 	s.groups[f.group] = f.group != 0
@@ -70,7 +85,7 @@ func (s *shard) publish(f frame) (duplicate bool, err *code.Error) {
 		s.stored[[2]uint64{f.id, f.seq}] = true
 	}
 	s.log = append(s.log, f.value)
-	return false, nil
+	return nil
 }
 
 // forget evicts every producer, as a leader does with idle ones.

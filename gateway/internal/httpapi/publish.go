@@ -334,7 +334,7 @@ func (b *lineBatch) failures(acks []client.BatchAck) (failures []lineFailure) {
 	return failures
 }
 
-// publishEach pipelines the records. One with a dedup id cannot share a batch.
+// publishEach pipelines the records. They share batches, but the leader decides each by its dedup id.
 func publishEach(ctx context.Context, p *client.Publisher, records []client.Record, idempotencyKey string, result *batchAck) (failures []lineFailure) {
 	futures := make([]client.Future, len(records))
 	for i, rec := range records {
