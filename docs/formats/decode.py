@@ -9,6 +9,7 @@ turns bytes into the meaning; add a format by adding a function. Exits 1 when an
 usage: decode.py [VECTORS]        (default: wire/testdata/vectors of this repository)
 """
 
+import hashlib
 import json
 import re
 import struct
@@ -109,10 +110,11 @@ class Cursor:
 # ---- batch.md ------------------------------------------------------------------------------------------------
 
 ATTRIBUTES = {1: "zstd", 4: "control", 8: "checkpoint", 16: "checkpoint_start", 32: "carried", 64: "settlement", 128: "scheduled", 256: "dedup"}
-ATTRIBUTES |= {512: "expired", 1024: "origins", 2048: "skip"}
+ATTRIBUTES |= {512: "expired", 1024: "origins", 2048: "skip", 4096: "ids", 8192: "losers"}
 MAX_SLICE = MAX_BATCH + 3 * MAX_COUNT
 MAX_SKIP_END = 1 << 62
 DEDUP = "dedup-id"
+MAX_INDEPENDENT = 256
 
 
 def read_batch(raw, form):
@@ -133,12 +135,12 @@ def read_batch(raw, form):
     need(size <= len(raw), "short")
     raw = raw[:size]
     need(crc32c(raw[52:]) == crc, "checksum")
-    need(stored or attributes & ~0x1C3 == 0, "attributes")
-    need(reserved == 0 and attributes & ~0xFFF == 0 and attributes & 3 <= 1, "attributes")
+    need(stored or attributes & ~0x11C3 == 0, "attributes")
+    need(reserved == 0 and attributes & ~0x3FFF == 0 and attributes & 3 <= 1, "attributes")
     need(not attributes & 1024 or attributes & 32, "attributes")
     origin, flushed = divmod(head[6], 1 << 56)
     need(origin <= 3 and not (origin and attributes & 0x24), "attributes")
-    zstd, control, dedup = attributes & 1, attributes & 4, attributes & 256
+    zstd, control, dedup = attributes & 1, attributes & 4, attributes & (256 | 4096)
     carried, expired = attributes & 32, attributes & 512
     need(meta <= size - 96, "size")
     need(plain <= MAX_BATCH - 96 - meta and (zstd or plain == size - 96 - meta), "size")
@@ -150,18 +152,19 @@ def read_batch(raw, form):
         need(producer == 0 and sequence == 0, "producer")
         need(0 < first <= MAX_SKIP_END, "count")
     elif control:
-        need(attributes & 0x3E3 == 0 and attributes & 0x18 != 0x10, "attributes")
+        need(attributes & 0x33E3 == 0 and attributes & 0x18 != 0x10, "attributes")
         need(plain == 0, "size")
     else:
         need(attributes & 0x18 == 0, "attributes")
-        need(not dedup or (count == 1 and not zstd), "dedup")
-        need(not dedup or not attributes & 64, "settlement")
+        need(not dedup or (dedup == (256 if count == 1 else 4096) and count <= MAX_INDEPENDENT and not zstd), "dedup")
+        need(not (attributes & 64 and (dedup or attributes & 8192)), "settlement")
         need(not carried or attributes & ~0x4A3 == 0, "attributes")
         need(not expired or attributes == 512, "attributes")
         need(not expired or plain == 0, "size")
         need(not (carried or expired) or producer == 0, "producer")
     metas = Cursor(raw[96 : 96 + meta])
     settlement = read_settlement(metas) if attributes & 64 else None
+    losers = read_fates(metas, count) if attributes & 8192 else None
     least = 5 if carried else 3 if expired else 2
     need(skip or 0 < count <= MAX_COUNT and count * least <= metas.left(), "count")
     need((producer == 0) == (sequence == 0) and not (control and producer), "producer")
@@ -186,6 +189,8 @@ def read_batch(raw, form):
         out["header"]["origin"] = origin
     if settlement:
         out["header"]["settlement"] = settlement
+    if losers:
+        out["header"]["losers"] = losers
     if skip:
         return out
     if control:
@@ -199,11 +204,13 @@ def read_batch(raw, form):
     records = read_records(metas, body, count, where, first, plain, **shape)
     scheduled = any(r["delay_us"] or r["ttl_us"] or r.get("priority") for r in records)
     need(stored or scheduled == (attributes & 128 != 0), "schedule")
-    ids = [dedup_id(r) for r in records]
-    need(stored or (ids[0] is not None) == (dedup != 0) and not any(i is not None for i in ids[1:]), "dedup")
-    if dedup:
-        need(2 <= len(ids[0] or "") <= 256, "dedup")
+    ids = {i: dedup_id(r) for i, r in enumerate(records) if dedup_id(r) is not None}
+    need(stored or bool(ids) == bool(dedup), "dedup")
+    need(not dedup or (ids and all(2 <= len(x) <= 256 for x in ids.values())), "dedup")
+    if dedup == 256:
         out["header"]["dedup_id"] = ids[0]
+    elif dedup:
+        out["header"]["ids"] = [{"index": i, "id": x, "hash": id_hash(x, records[i]["key"])} for i, x in ids.items()]
     out["records"] = records
     return out
 
@@ -221,6 +228,26 @@ def read_settlement(meta):
     out["tokens"] = [[section.uvarint(), section.uvarint()] for _ in range(count)]
     section.end()
     return out
+
+
+def read_fates(c, winners=None):
+    """The index and the fate of each loser. A producer's entry does not give the number of winners."""
+    try:
+        packed = c.blob()
+    except Refused as refused:
+        raise Refused("fates") from refused
+    fates = [half for byte in packed for half in (byte & 15, byte >> 4)]
+    losers = [[i, fate] for i, fate in enumerate(fates) if fate]
+    sent = MAX_INDEPENDENT if winners is None else winners + len(losers)
+    need(packed and packed[-1] and max(fates) <= 4 and losers[-1][0] < sent <= MAX_INDEPENDENT and len(losers) < sent, "fates")
+    return losers
+
+
+def id_hash(name, key):
+    """The hash of a dedup id and a key. All three are in hexadecimal digits."""
+    size = len(name) // 2
+    prefix = bytes([size]) if size < 128 else b"\x80\x01"
+    return hashlib.sha256(prefix + bytes.fromhex(name + ("00" if key is None else "01" + key))).hexdigest()[:32]
 
 
 class Relocation:
@@ -429,6 +456,31 @@ def read_dedup(c):
         time = signed(time + c.varint())
         rows.append({"id": name, "offset": offset, "append_time": time})
     return {"type": "dedup", "stored": rows}
+
+
+def read_dedup_hashes(c):
+    entry = {"type": "dedup_hashes", "any_key": read_bool(c), "rows": []}
+    offset = time = 0
+    for _ in range(c.length()):
+        digest = c.take(16).hex()
+        offset = (offset + c.varint()) & U64
+        time = signed(time + c.varint())
+        entry["rows"].append({"hash": digest, "offset": offset, "append_time": time})
+    return entry
+
+
+def read_dedup_sums(c):
+    offset, rows = 0, []
+    for _ in range(c.length()):
+        offset = (offset + c.varint()) & U64
+        rows.append({"offset": offset, "value": c.varint()})
+    return {"type": "dedup_sums", "rows": rows}
+
+
+def read_producer_fates(c):
+    producer, n = c.fixed("Q"), c.length()
+    need(n <= 256, "entry")
+    return {"type": "producer_fates", "id": producer, "rows": [{"sequence": c.uvarint(), "losers": read_fates(c)} for _ in range(n)]}
 
 
 def read_last(c):
@@ -654,6 +706,7 @@ ENTRIES[23] = lambda c: {"type": "verdict", "request": c.take(12).hex(), "outcom
 ENTRIES |= {24: read_calls, 25: read_reply, 26: read_outcomes}
 ENTRIES[27] = read_dropped
 ENTRIES[28] = read_skipped
+ENTRIES |= {29: read_dedup_hashes, 30: read_dedup_sums, 31: read_producer_fates}
 
 
 def check_batch(raw, want):

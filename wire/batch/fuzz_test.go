@@ -85,6 +85,10 @@ func FuzzCheckStored(f *testing.F) {
 			_, _ = readRelocated(b)
 			_, _ = b.Entries()
 			_, _ = b.CheckpointPart()
+			_ = slices.Collect(b.DedupIDs())
+			if b.HasLosers() != b.Fates().Fit(b.Count()) {
+				t.Fatalf("accepted, but its fates are %x", b.Fates())
+			}
 			if s, ok, err := b.Settlement(); err != nil || ok != b.HasSettlement() || (ok && (s.Group == 0 || len(s.Tokens) == 0)) {
 				t.Fatalf("accepted, but its settlement is %+v, %v", s, err)
 			}
@@ -206,6 +210,9 @@ func walkMetas(b batch.Batch) error {
 func rebuild(t *testing.T, b batch.Batch, records []batch.Record) batch.Batch {
 	t.Helper()
 	builder := batch.NewBuilder(batch.Limits{})
+	if b.HasIDs() {
+		builder.ShareIDs()
+	}
 	for _, r := range records {
 		if err := builder.Add(r); err != nil {
 			t.Fatalf("accepted %+v, but would not write it: %v", r, err)

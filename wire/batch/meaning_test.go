@@ -41,6 +41,8 @@ type headerMeaning struct {
 	DedupID          string   `json:"dedup_id,omitempty"` // hexadecimal digits
 
 	Settlement map[string]any `json:"settlement,omitempty"`
+	IDs        []idMeaning    `json:"ids,omitempty"`
+	Losers     [][2]int       `json:"losers,omitempty"`
 }
 
 type sliceHeaderMeaning struct {
@@ -97,6 +99,7 @@ func meaning(t *testing.T, about, form string, raw []byte) vector {
 		Flushed: b.Flushed(), Size: b.Size(), Attributes: attributeNames(b), Count: b.Count(), ProducerID: b.ProducerID(),
 		ProducerSequence: b.ProducerSequence(), FirstTimestamp: b.FirstTimestamp(), PlainSize: b.PlainSize(),
 		DedupID: hex.EncodeToString(b.DedupID()), Settlement: settlementMeaning(t, b), Origin: uint8(b.Origin()),
+		IDs: sharedIDsMeaning(b), Losers: losersMeaning(b.Fates()),
 	}
 	v.Records = recordMeanings(t, b)
 	entries, err := b.Entries()
@@ -185,6 +188,8 @@ func attributeNames(b batch.Batch) []string {
 		{b.IsExpired(), "expired"},
 		{b.Attributes()&batch.AttrOrigins != 0, "origins"},
 		{b.IsSkip(), "skip"},
+		{b.Attributes()&batch.AttrIDs != 0, "ids"},
+		{b.HasLosers(), "losers"},
 	} {
 		if a.set {
 			names = append(names, a.name)
@@ -313,6 +318,9 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 			"batch": hex.EncodeToString(e.Batch),
 		}
 	}
+	if meaning := idEntryMeaning(e); meaning != nil {
+		return meaning
+	}
 	return groupMeaning(t, e)
 }
 
@@ -324,7 +332,7 @@ func ruleName(t *testing.T, err error) string {
 		"limit": batch.ErrLimit, "schedule": batch.ErrSchedule, "timestamp": batch.ErrTimestamp,
 		"producer": batch.ErrProducer, "assigned": batch.ErrAssigned, "compression": batch.ErrCompression,
 		"unknown_entry": batch.ErrUnknownEntry, "entry": batch.ErrEntry, "dedup": batch.ErrDedup, "slice": batch.ErrSlice,
-		"carried": batch.ErrCarried, "settlement": batch.ErrSettlement, "priority": batch.ErrPriority,
+		"carried": batch.ErrCarried, "settlement": batch.ErrSettlement, "priority": batch.ErrPriority, "fates": batch.ErrFates,
 	} {
 		if errors.Is(err, rule) {
 			return name

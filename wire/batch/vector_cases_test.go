@@ -36,6 +36,8 @@ func vectorCases(t *testing.T) []vectorCase {
 	all = append(all, slotCases(t)...)
 	all = append(all, tierCases(t)...)
 	all = append(all, fieldCases()...)
+	all = append(all, idCases(t)...)
+	all = append(all, idEntryCases()...)
 	all = append(all, refusedQueueCases(t)...)
 	all = append(all, refusedGroupCases()...)
 	all = append(all, sliceCases(t)...)
