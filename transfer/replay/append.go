@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -24,8 +25,9 @@ type appender struct {
 	// A record cannot have both a sequence and a dedup id, so those with an id have a publisher without a name.
 	withIDs *client.Publisher
 	latest  *client.Publisher // publisher of the records in the window
-	// hasID maps the shard's dedup ids to whether the target has them. It is nil until the first is needed.
-	hasID map[string]bool
+	// hasID maps the shard's dedup ids, each with its key, to whether the target has them. It is nil until the first
+	// is needed.
+	hasID map[batch.IDHash]bool
 
 	// stored has the highest sequence of earlier runs in each of the target's shards. It is nil if the
 	// producer has no name.
@@ -153,20 +155,23 @@ func (a *appender) present(ctx context.Context, rec *client.Record, sequence uin
 			return true, nil
 		}
 	}
-	if rec.DedupID != "" && a.hasID == nil {
+	if rec.DedupID == "" {
+		return false, nil
+	}
+	if a.hasID == nil {
 		if err := a.findIDs(ctx); err != nil {
 			return false, err
 		}
 	}
-	return a.hasID[rec.DedupID], nil
+	return a.hasID[batch.HashID([]byte(rec.DedupID), rec.Key)], nil
 }
 
 // findIDs looks for the shard's dedup ids in the target's records, because its dedup window may have passed.
 func (a *appender) findIDs(ctx context.Context) error {
-	a.hasID = map[string]bool{}
+	a.hasID = map[batch.IDHash]bool{}
 	err := a.shard.records(ctx, a.keep(), func(stored *record) error {
 		if id := stored.dedupID(); id != "" {
-			a.hasID[id] = false
+			a.hasID[batch.HashID([]byte(id), stored.Key)] = false
 		}
 		return nil
 	})
@@ -174,8 +179,12 @@ func (a *appender) findIDs(ctx context.Context) error {
 		return err
 	}
 	return a.readTarget(ctx, a.shard, a.sameShard, func(rec *client.Record) {
-		if _, wanted := a.hasID[rec.DedupID]; wanted {
-			a.hasID[rec.DedupID] = true
+		if rec.DedupID == "" {
+			return
+		}
+		hash := batch.HashID([]byte(rec.DedupID), rec.Key)
+		if _, wanted := a.hasID[hash]; wanted {
+			a.hasID[hash] = true
 		}
 	})
 }

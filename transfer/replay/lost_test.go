@@ -243,6 +243,27 @@ func TestDedupIDsHoldBeyondTheirWindow(t *testing.T) {
 	})
 }
 
+// R17
+func TestDedupIDOfAnotherKeyHidesNoLostRecord(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		a := startSite(t, t.TempDir())
+		a.create(control.PresetStream, control.LogSpec{Name: "s", Shards: new(1), DedupWindow: new(control.Duration(time.Second))})
+		copied := a.standby()
+		var lost []client.Record
+		for _, key := range [][]byte{nil, []byte("resent"), {}, []byte("lost")} {
+			lost = append(lost, client.Record{Key: key, Value: []byte("v"), DedupID: "1"})
+		}
+		a.publish("s", lost...)
+
+		b, o := a.failOver(copied)
+		b.publish("s", lost[:2]...)
+		time.Sleep(5 * time.Second)
+		equal(t, "the first run", b.replay(o, a.Dir()), results{"s": {Stored: 2, Present: 2}})
+		time.Sleep(5 * time.Second)
+		equal(t, "the second run", b.replay(o, a.Dir()), results{"s": {Present: 4}})
+	})
+}
+
 func TestLogsThatTheNewSiteLacksAreReported(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		a := startSite(t, t.TempDir())

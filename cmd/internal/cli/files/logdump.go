@@ -3,6 +3,7 @@
 package files
 
 import (
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
@@ -195,6 +196,45 @@ type stagedView struct {
 	Records, Bytes int
 }
 
+// hashesView is a [batch.DedupHashes] with the hashes in hexadecimal digits.
+type hashesView struct {
+	AnyKey bool
+	Rows   []hashView
+}
+
+type hashView struct {
+	Hash       string
+	Offset     uint64
+	AppendTime int64
+}
+
+// fatesView is a [batch.ProducerFates] that counts the losers of each sequence.
+type fatesView struct {
+	ID     uint64
+	Losers map[uint64]int
+}
+
+// readable returns an entry, or a view of one that holds raw bytes.
+func readable(e batch.Entry) any {
+	switch e := e.(type) {
+	case batch.Staged: // its records appear when they are released
+		return stagedView{e.Batch.ProducerID(), e.Batch.Count(), e.Batch.Size()}
+	case batch.DedupHashes:
+		view := hashesView{AnyKey: e.AnyKey, Rows: make([]hashView, len(e.Rows))}
+		for i, r := range e.Rows {
+			view.Rows[i] = hashView{hex.EncodeToString(r.Hash[:]), r.Offset, r.AppendTime}
+		}
+		return view
+	case batch.ProducerFates:
+		view := fatesView{ID: e.ID, Losers: map[uint64]int{}}
+		for _, r := range e.Rows {
+			view.Losers[r.Sequence] = r.Fates.Losers()
+		}
+		return view
+	}
+	return e
+}
+
 func (d dumper) printControl(file string, pos int64, b batch.Batch) error {
 	entries, err := b.Entries()
 	if err != nil {
@@ -203,10 +243,7 @@ func (d dumper) printControl(file string, pos int64, b batch.Batch) error {
 	}
 	views := make([]entryView, len(entries))
 	for i, e := range entries {
-		views[i] = entryView{entryName(e), e}
-		if staged, ok := e.(batch.Staged); ok { // its records appear when they are released
-			views[i].Entry = stagedView{staged.Batch.ProducerID(), staged.Batch.Count(), staged.Batch.Size()}
-		}
+		views[i] = entryView{entryName(e), readable(e)}
 	}
 	if b.IsSkip() {
 		views = append(views, entryView{"skip", batch.OffsetRange{From: b.BaseOffset(), To: b.NextOffset()}})
@@ -287,6 +324,12 @@ func entryName(e batch.Entry) string {
 		return "dropped"
 	case batch.Skipped:
 		return "skipped"
+	case batch.DedupHashes:
+		return "dedup_hashes"
+	case batch.DedupSums:
+		return "dedup_sums"
+	case batch.ProducerFates:
+		return "producer_fates"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }

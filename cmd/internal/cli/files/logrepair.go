@@ -5,6 +5,7 @@ package files
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/storage"
 	"margay.dev/storage/inspect"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
@@ -83,6 +85,17 @@ func (a *app) repairShards(root string, f repairFlags) error {
 	return nil
 }
 
+// newSalvage returns the salvage for the shard in DATA/shards/ID/NUMBER.
+func newSalvage(dir string) *shard.Salvage {
+	s := shard.NewSalvage(control.MaxDedupWindow)
+	// A shard can be repaired outside its data directory. Only its batches can show the version then.
+	format, err := storage.ReadFormat(vfs.OS(), filepath.Join(dir, "..", "..", ".."))
+	if err == nil && control.Format(format) >= control.FormatSharedIDs {
+		s.CompareKeys()
+	}
+	return s
+}
+
 // repairShard reports false if the repair would lose data and that was not accepted.
 func (a *app) repairShard(files vfs.FS, dir string, f repairFlags) (bool, error) {
 	if !f.accept {
@@ -92,7 +105,7 @@ func (a *app) repairShard(files vfs.FS, dir string, f repairFlags) (bool, error)
 	if f.skipRemote {
 		repair = inspect.RepairWithoutStore
 	}
-	done, err := repair(vfs.OS(), dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow))
+	done, err := repair(vfs.OS(), dir, time.Now(), newSalvage(dir))
 	if errors.Is(err, inspect.ErrFetchFirst) {
 		return false, err
 	}
