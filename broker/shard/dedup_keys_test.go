@@ -285,3 +285,15 @@ func TestSumIsRolledBackWithItsRecord(t *testing.T) {
 		t.Errorf("the sums are %v, want 6", got)
 	}
 }
+
+func TestCheckpointHasNoValueOfAPut(t *testing.T) {
+	l := cache(t, func(c *shard.Config) { c.SharedIDs = true })
+	put := identified("x", []byte("pin"))
+	put.Value = []byte("1234")
+	l.step(&shard.Publish{Batch: build(t, 0, 0, put), To: "put"})
+	l.flush()
+	l.checkpoint()
+	if types := l.entryTypes(0); types[batch.TypeDedupHashes] != 1 || types[batch.TypeDedupSums] != 0 {
+		t.Errorf("the entries by type are %v", types)
+	}
+}

@@ -16,20 +16,30 @@ import (
 // maxSumDigits is the length of the longest sum, with its sign.
 const maxSumDigits = 20
 
-// rememberSum keeps the value of an appended batch that may be an increment with a dedup id. A stored increment
-// does not differ from a put of its sum, and a replay must come to the leader's result.
+// rememberSum keeps the sum of an appended increment with a dedup id.
 func (t *dedups) rememberSum(b batch.Batch) {
 	if b.Attributes()&batch.AttrDedup == 0 {
 		return
 	}
-	var m batch.Meta
-	if ok, _ := b.Metas().Next(&m); !ok || m.Key == nil { // the batch was validated on arrival
-		return
-	}
-	// The batch is not compressed, and ends with the value of its only record.
-	if sum, ok := parseSum(b[b.Size()-m.ValueSize : b.Size()]); ok {
+	if sum, ok := t.sumOf(b); ok {
 		t.sums.push(batch.DedupSum{Offset: b.BaseOffset(), Value: sum})
 	}
+}
+
+// sumOf returns the sum of an uncompressed batch of one record. Only the leader that has appended it knows whether it
+// is an increment, and so lets no put's value outlast an erasure. A replay must take any integer for a sum.
+func (t *dedups) sumOf(b batch.Batch) (sum int64, ok bool) {
+	if n := len(t.log.pending); n > 0 && t.log.pending[n-1].batch.Sequence() == b.Sequence() {
+		if sums := t.log.pending[n-1].sums; len(sums) == 1 {
+			return sums[0], true
+		}
+		return 0, false
+	}
+	var m batch.Meta
+	if ok, _ := b.Metas().Next(&m); !ok || m.Key == nil { // the batch was validated on arrival
+		return 0, false
+	}
+	return parseSum(b[b.Size()-m.ValueSize : b.Size()]) // the value ends the batch
 }
 
 // parseSum returns the number in a value that an increment can have stored.

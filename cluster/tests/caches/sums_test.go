@@ -14,14 +14,15 @@ import (
 	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/node"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
 // compactedIncrement starts a node whose cache "c" has added 5 with the dedup id "a", then 7, and is compacted.
-func compactedIncrement(t *testing.T) (*margaytest.Node, *client.Client) {
+func compactedIncrement(t *testing.T, options ...margaytest.Option) (*margaytest.Node, *client.Client) {
 	t.Helper()
-	n := margaytest.Start(t)
+	n := margaytest.Start(t, options...)
 	create(t, n, control.CacheSpec{Name: "c", Shards: new(1)})
 	c, ctx := n.Connect(), within(t)
 	_, _, first := c.Cache("c").Add(ctx, "k", 5, client.DedupID("a"))
@@ -44,11 +45,25 @@ func testRepeatedIncrementReturnsItsSumAfterCompaction(t *testing.T) {
 	if sum, version, err := k.Add(ctx, "k", 5, client.DedupID("a")); sum != 5 || version != 1 || err != nil {
 		t.Errorf("the repeat returns %d at version %d, %v; want 5 at version 1", sum, version, err)
 	}
-	if sum, _, err := k.Add(ctx, "other", 5, client.DedupID("a")); err == nil {
-		t.Errorf("the id has revealed the sum %d for another key", sum)
+	if sum, _, err := k.Add(ctx, "other", 3, client.DedupID("a")); sum != 3 || err != nil {
+		t.Errorf("another key with that id gets the sum %d, %v; want its own", sum, err)
 	}
 	if sum, _, err := k.Add(ctx, "k", 0); sum != 12 || err != nil {
 		t.Errorf("the counter is %d, %v", sum, err)
+	}
+}
+
+// C3
+func TestRepeatedIncrementReturnsItsSumAfterARestart(t *testing.T) {
+	scenario.Run(t, testRepeatedIncrementReturnsItsSumAfterARestart)
+}
+
+func testRepeatedIncrementReturnsItsSumAfterARestart(t *testing.T) {
+	trio.Skip(t, "it restarts the node")
+	n, c := compactedIncrement(t)
+	n.Restart()
+	if sum, version, err := c.Cache("c").Add(within(t), "k", 5, client.DedupID("a")); sum != 5 || version != 1 || err != nil {
+		t.Errorf("the repeat returns %d at version %d, %v; want 5 at version 1", sum, version, err)
 	}
 }
 
@@ -59,7 +74,7 @@ func TestWorkerDoesNotRepeatAnIncrementWhoseSumIsLost(t *testing.T) {
 
 func testWorkerDoesNotRepeatAnIncrementWhoseSumIsLost(t *testing.T) {
 	trio.Skip(t, "it restarts the node")
-	n, c := compactedIncrement(t)
+	n, c := compactedIncrement(t, margaytest.With(func(c *node.Config) { c.MaxFormat = 9 })) // its checkpoints have no sums
 	n.Restart()
 	createLog(t, n, control.PresetQueue, control.LogSpec{Name: "q", Shards: new(1)})
 	k, q := c.Cache("c"), c.Queue("q")

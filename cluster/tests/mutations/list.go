@@ -74,6 +74,7 @@ func mutations() []mutation {
 	all = append(all, kafkaSkipRules()...)
 	all = append(all, laneMoveRules()...)
 	all = append(all, stateNoteRules()...)
+	all = append(all, dedupIDRules()...)
 	all = append(all, schemaToolRules()...)
 	all = append(all, shareSessionRules()...)
 	all = append(all, startRules()...)

@@ -27,8 +27,8 @@ func lateRequestRules() []mutation {
 			name: "pass-a-dedup-id-that-did-not-fit",
 			why:  "S5: it may be sent again, and would follow its successors.",
 			file: "broker/shard/dedup.go",
-			old:  "return true, was != nil",
-			new:  "return true, true",
+			old:  "			return true, false\n",
+			new:  "			return true, true\n",
 
 			caught: by("broker/shard", "TestSuccessorsPassOnlyADuplicateOrAConflict"),
 		},

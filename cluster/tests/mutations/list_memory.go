@@ -105,8 +105,8 @@ func memoryRules() []mutation {
 			name: "let-a-duplicate-restart-its-window",
 			why:  "R17: the window counts from the first record.",
 			file: "broker/shard/dedup.go",
-			old:  "		t.replies.duplicate(p, &stored{base: was.offset,",
-			new:  "		was.appendTime = t.log.at(now)\n		t.replies.duplicate(p, &stored{base: was.offset,",
+			old:  "	return stored{base: row.Offset,",
+			new:  "	row.AppendTime = at\n	return stored{base: row.Offset,",
 
 			caught: by("cluster/tests/bubble", "TestDedupWindowOverTime"),
 		},

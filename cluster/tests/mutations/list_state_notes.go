@@ -126,8 +126,8 @@ func stateNoteRules() []mutation {
 			name:   "note-from-the-header-of-a-batch-with-a-dedup-id",
 			why:    "The replay reads that id from the first record.",
 			file:   "broker/shard/note.go",
-			old:    "(batch.AttrDedup|batch.AttrSettlement) != 0",
-			new:    "batch.AttrSettlement != 0",
+			old:    "header.HasIDs() || ",
+			new:    "",
 			caught: by("cluster/tests/sim", "TestStateNotesSurviveRestarts"),
 		},
 	}

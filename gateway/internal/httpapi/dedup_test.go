@@ -52,7 +52,7 @@ func TestFullDedupTableRefusesByName(t *testing.T) { simulate(t, testFullDedupTa
 func testFullDedupTableRefusesByName(t *testing.T) {
 	f := start(t, Config{})
 	f.operator().want(201, "POST /queues", `{"name":"ids","dedup_window":"24h","max_dedup_ids":3}`, "Content-Type", jsonType)
-	f.operator().want(422, "POST /queues", `{"name":"ids2","max_dedup_ids":2000001}`, "Content-Type", jsonType)
+	f.operator().want(422, "POST /queues", `{"name":"ids2","max_dedup_ids":8000001}`, "Content-Type", jsonType)
 	const push = "POST /queues/ids/messages"
 	f.want(409, push, strings.Repeat(`{"value":"v"}`+"\n", 4), "Content-Type", ndjsonType, "Idempotency-Key", "batch")
 	r := f.want(429, push, "v", "Idempotency-Key", "a")

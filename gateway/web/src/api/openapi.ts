@@ -759,7 +759,7 @@ export interface Settings {
    */
   max_compaction_lag?: string;
   /**
-   * Dedup ids that a shard remembers; absent for the default of 600000
+   * Dedup ids that a shard remembers; absent for the default of 2000000
    */
   max_dedup_ids?: number;
   /**
