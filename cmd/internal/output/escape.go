@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 )
 
@@ -32,27 +31,21 @@ func (p *Printer) sprintf(format string, args ...any) string {
 
 // escape escapes the unprintable characters that have no mark, except tabs, and removes the marks.
 func (p *Printer) escape(s string) string {
-	if !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) {
+	n := printablePrefix(s)
+	if n == len(s) {
 		return s
 	}
-	var b strings.Builder
-	for s != "" {
+	b := make([]byte, 0, len(s))
+	for ; n < len(s); n = printablePrefix(s) {
+		b, s = append(b, s[:n]...), s[n:]
+		// A mark starts with an unprintable character, so no prefix has passed one.
 		if rest, marked := strings.CutPrefix(s, p.mark); marked && rest != "" {
-			b.WriteByte(rest[0])
-			s = rest[1:]
-			continue
-		}
-		r, size := utf8.DecodeRuneInString(s)
-		invalid := r == utf8.RuneError && size == 1
-		if r == '\t' || (unicode.IsPrint(r) && !invalid) {
-			b.WriteString(s[:size])
+			b, s = append(b, rest[0]), rest[1:]
 		} else {
-			quoted := strconv.Quote(s[:size])
-			b.WriteString(quoted[1 : len(quoted)-1])
+			b, s = escapeFirst(b, s)
 		}
-		s = s[size:]
 	}
-	return b.String()
+	return string(append(b, s...))
 }
 
 // result prepares a line or a cell for standard output. Programs read the other formats, so only text
@@ -103,13 +96,11 @@ func Column(s string) string {
 // title.
 func Show(b []byte) string {
 	s := string(b)
-	if !utf8.ValidString(s) {
-		return strconv.Quote(s)
+	switch {
+	case printablePrefix(s) == len(s):
+		return s
+	case utf8.ValidString(s):
+		return quoteText(s)
 	}
-	for _, r := range s {
-		if !unicode.IsPrint(r) && r != '\t' {
-			return strconv.Quote(s)
-		}
-	}
-	return s
+	return strconv.Quote(s)
 }
