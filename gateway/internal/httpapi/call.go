@@ -4,7 +4,6 @@ package httpapi
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"net/url"
@@ -235,7 +234,7 @@ func (c *call) respond(status int, mediaType string, body []byte) {
 }
 
 func (c *call) encode(status int, mediaType string, v any) error {
-	body, err := json.Marshal(v)
+	body, err := appendJSON(nil, v)
 	if err == nil {
 		c.respond(status, mediaType, append(body, '\n'))
 	}

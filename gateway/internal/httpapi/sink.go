@@ -4,9 +4,7 @@ package httpapi
 
 import (
 	"bufio"
-	"bytes"
 	"context"
-	"encoding/json"
 	"io"
 	"net"
 	"net/http"
@@ -62,19 +60,23 @@ func openEventStream(c *call) eventStream {
 }
 
 func (s eventStream) send(events ...event) error {
-	var b bytes.Buffer
-	encoder := json.NewEncoder(&b)
+	size := 0
+	for _, e := range events {
+		size += e.estimate()
+	}
+	b := make([]byte, 0, size)
 	for _, e := range events {
 		if e.Name != eventMessage {
-			b.WriteString("event: " + e.Name + "\n")
+			b = append(b, "event: "+e.Name+"\n"...)
 		}
-		b.WriteString("id: " + e.ID + "\ndata: ")
-		if err := encoder.Encode(e.Data); err != nil {
+		b = append(append(b, "id: "...), e.ID...)
+		var err error
+		if b, err = appendJSON(append(b, "\ndata: "...), e.Data); err != nil {
 			return err
 		}
-		b.WriteByte('\n')
+		b = append(b, "\n\n"...)
 	}
-	return s.flush(b.Bytes())
+	return s.flush(b)
 }
 
 // keepAlive also moves the caller's position past records that its filters skipped.
@@ -107,7 +109,7 @@ func (s socket) send(events ...event) error {
 	messages := make([][]byte, len(events))
 	for i, e := range events {
 		var err error
-		if messages[i], err = json.Marshal(e); err != nil {
+		if messages[i], err = appendEvent(make([]byte, 0, e.estimate()), e); err != nil {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // maxPageBytes is the size of keys, values and headers at which a response takes no more items.
 const maxPageBytes = 1 << 20
 
-// Record is the JSON form of a stored record.
+// Record is the JSON form of a stored record. [appendRecord] writes each field by name.
 type Record struct {
 	Shard       uint32    `json:"shard"`
 	Offset      uint64    `json:"offset"`
