@@ -23,6 +23,12 @@ tasks:
       - sdk/bench-tools.sh
       - cd sdk/typescript && node --import tsx tools/bench-push.ts --python {{.PYTHON}} {{.CLI_ARGS}}
 
+  bench-interfaces:
+    summary: measure the CPU time per record of each feature through each interface (`-- --only replay --shards 32`); needs Linux and kcat
+    deps: [build, sdk-tools]
+    cmds:
+      - cd sdk/typescript && node --import tsx tools/bench-interfaces.ts --python {{.PYTHON}} {{.CLI_ARGS}}
+
   peers:
     summary: lint and smoke-test the drivers of the compared systems, and check their go.mod files (downloads a few hundred modules)
     env: { GOWORK: "off" }
