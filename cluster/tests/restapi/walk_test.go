@@ -104,7 +104,7 @@ func (s *site) walkGateway(forged, neighbor string) {
 		url := s.url + pathParameter.ReplaceAllString(path, "present")
 		body := ""
 		switch url[strings.LastIndex(url, "/"):] {
-		case "/key", "/increment":
+		case "/key", "/values", "/increment":
 			url += "?key=present"
 		case "/touch":
 			url += "?key=present&ttl=1h"

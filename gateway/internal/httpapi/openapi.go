@@ -134,7 +134,7 @@ func (c *call) lasting() (context.Context, context.CancelFunc) {
 
 // features names what the gateway supports. The gateway's reference defines each.
 const features = "sequences,jobs,schedules,fences,expiry,commands,at,ids,purge,ensure,all-schedules,dedup-key,calls," +
-	"error-replies,reply-within,unbegun,keep-alive,starts,patch,initial-ttl,strict-starts,throttles,job-list"
+	"error-replies,reply-within,unbegun,keep-alive,starts,patch,initial-ttl,strict-starts,throttles,job-list,values"
 
 type featureList struct {
 	Features []string `json:"features" nullable:"false" doc:"Ignore the names that you do not know"`

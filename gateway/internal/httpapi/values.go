@@ -112,6 +112,7 @@ func (g *Gateway) registerValues() {
 	registerValue[KeyInPath, deleteInPath, putInPath](g, "value", "/caches/{name}/keys/{key}")
 	registerValue[KeyInQuery, deleteInQuery, putInQuery](g, "value-by-query", "/caches/{name}/key")
 	g.registerCounters()
+	g.registerManyValues()
 }
 
 func registerValue[K keyInput, D writeInput, P putInput](g *Gateway, id, path string) {

@@ -26,11 +26,20 @@ const failedForCertain = (reply, inDoubt) => conditionFailed(reply) && (!inDoubt
 export class Cache extends Log {
     /** Returns the key's entry, without its headers, or undefined if the key is missing. */
     async get(key, options) {
+        const signal = signalOf("get", options);
+        // A signal must end its get's request, so that get has one of its own.
+        if (typeof key === "string" && !signal) {
+            const got = await this.session.getter.get(this.path, key);
+            if (got.state === "found")
+                return new Entry({ ...got, key });
+            if (got.state === "missing")
+                return undefined;
+        }
         const reply = await this.session.send({
             method: "GET",
             path: `${this.path}/key`,
             query: keyQuery(key),
-            signal: signalOf("get", options),
+            signal,
             // Without that header, the cache is missing.
             accepts: ({ status, headers }) => status === 404 && headers.has("Margay-Version"),
         });

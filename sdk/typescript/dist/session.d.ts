@@ -3,6 +3,7 @@ import { Combiner } from "./combiner.js";
 import { MargayError } from "./errors.js";
 import { Exchange, type Outgoing } from "./exchange.js";
 import { Gateways } from "./gateways.js";
+import { Getter } from "./getter.js";
 import { type Names } from "./options.js";
 import { Producers } from "./producers.js";
 import type { Reply } from "./reply.js";
@@ -52,6 +53,7 @@ export declare class Session implements Sender {
     readonly producers: Producers;
     readonly combiner: Combiner;
     readonly awaiter: Awaiter;
+    readonly getter: Getter;
     constructor(options: ClientOptions);
     get retryForMs(): number;
     get timeoutMs(): number;

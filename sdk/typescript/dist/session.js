@@ -9,6 +9,7 @@ import { dispatch } from "./dispatch.js";
 import { blameOf, blameRoute, ConfigError, fromNetwork, MargayError, networkFailure, problemOf, } from "./errors.js";
 import { Exchange } from "./exchange.js";
 import { Gateways } from "./gateways.js";
+import { Getter } from "./getter.js";
 import { checkMs, checkOptions } from "./options.js";
 import { checkKey, Producers, randomHex, withKey } from "./producers.js";
 import { toBytes } from "./records.js";
@@ -93,6 +94,7 @@ export class Session {
     producers;
     combiner;
     awaiter = new Awaiter(this);
+    getter = new Getter(this);
     #clocks = new Clocks();
     #slots = new Slots();
     #options; // private, so that logging a client does not show the token

@@ -18,6 +18,7 @@ import {
 } from "./errors.js";
 import { Exchange, type Outgoing } from "./exchange.js";
 import { Gateways } from "./gateways.js";
+import { Getter } from "./getter.js";
 import { checkMs, checkOptions, type Names } from "./options.js";
 import { checkKey, Producers, randomHex, withKey } from "./producers.js";
 import { type Data, toBytes } from "./records.js";
@@ -147,6 +148,7 @@ export class Session implements Sender {
   readonly producers: Producers;
   readonly combiner: Combiner;
   readonly awaiter = new Awaiter(this);
+  readonly getter = new Getter(this);
   readonly #clocks = new Clocks();
   readonly #slots = new Slots();
   readonly #options: ClientOptions; // private, so that logging a client does not show the token
