@@ -191,6 +191,9 @@ func TestEncodingDoesNotAllocate(t *testing.T) {
 			if x, ok := s.frame.(*Subscribe); s.frame.Type() != f.Type() || (ok && x.Flags() != 0) { // it copies its strings
 				continue
 			}
+			if x, ok := s.frame.(*Published); ok && x.Refusal != nil { // like any error
+				continue
+			}
 			body, h := s.frame.Append(nil), headerOf(t, s)
 			if n := testing.AllocsPerRun(100, func() { _ = ParseFrame(h, f, body) }); n != 0 {
 				t.Errorf("parse %s: %v allocations", s.name, n)
@@ -240,8 +243,10 @@ func FuzzFrames(f *testing.F) {
 			}
 			return
 		}
+		published, _ := frame.(*Published)
+		hasError := Type(typ) == TypeError || (published != nil && published.Refusal != nil)
 		again := AppendFrame(nil, 0, frame)
-		if [HeaderSize]byte(again) != [HeaderSize]byte(AppendHeader(nil, h)) && Type(typ) != TypeError {
+		if [HeaderSize]byte(again) != [HeaderSize]byte(AppendHeader(nil, h)) && !hasError {
 			t.Fatalf("header %+v became %x", h, again[:HeaderSize])
 		}
 		again = again[HeaderSize:]
@@ -249,7 +254,7 @@ func FuzzFrames(f *testing.F) {
 			t.Fatalf("Size %d, Append wrote %d", frame.Size(), len(again))
 		}
 		// Unknown details are dropped, so an error may shrink. All other frames must match exactly.
-		if Type(typ) != TypeError && !bytes.Equal(again, body) {
+		if !hasError && !bytes.Equal(again, body) {
 			t.Fatalf("two encodings of one frame: %x and %x", body, again)
 		}
 	})

@@ -268,6 +268,24 @@ func samples() []sample {
 		}}},
 		{"listed_none", 19, &Listed{Shard: 1, Generation: 7}},
 		{"publish_passable", 6, &Publish{Log: log, Previous: 4, Ack: AckLeader, Passable: true, Batch: batch.Batch("\x01")}},
+		{"publish_independent", 6, &Publish{
+			Log: log, Previous: 4, Ack: AckQuorum, Passable: true, Independent: true,
+			Conditions: []Condition{{Record: 1, Version: 9}}, Batch: batch.Batch("\x01"),
+		}},
+		{"published_losers", 6, &Published{
+			BaseOffset: 500, Generation: 7, AppendTime: 1_700_000_000_000_002, Count: 251, Replicas: 3,
+			Reached: ReachedFlushed | ReachedCommitted, HasEarliest: true, Earliest: 40, Losers: []Loser{
+				{Record: 0, Fate: batch.FateDuplicate, Value: 41, Generation: 6, AppendTime: 1_700_000_000_000_001},
+				{Record: 1, Fate: batch.FateConflict, Value: 1 << 40},
+				{Record: 7, Fate: batch.FateTooManyKeys, Value: 1000},
+				{Record: 8, Fate: batch.FateUnmatched},
+				{Record: 255, Fate: batch.FateForgotten},
+			},
+		}},
+		{"published_refusal", 6, &Published{
+			Replicas: 3, Reached: ReachedCommitted, Losers: []Loser{{Record: 2, Fate: batch.FateConflict, Value: 1 << 40}},
+			Refusal: NewError(conflict),
+		}},
 		{"publish_attempt", 6, &Publish{Log: log, Previous: 4, Attempt: 2, Batch: batch.Batch("\x01")}},
 		{"publish_external", 6, &Publish{Log: log, External: External{Secret: [16]byte{1, 15: 9}, DoubtMs: 1500}, Probe: 4, Batch: batch.Batch("\x01")}},
 		{"publish_staged", 6, &Publish{Log: log, Family: 8, Epoch: 3, Connection: 77, Batch: batch.Batch("\x01")}},
@@ -379,6 +397,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypePublish, FlagConditions, "conditions"},
 		{TypePublish, FlagDerive, "derives"},
 		{TypePublished, FlagSums, "sums"},
+		{TypePublished, FlagLosers, "losers"},
 		{TypeLogInfo, FlagPartitioner, "partitioner"},
 		{TypeLogInfo, FlagFirstShards, "first_shards"},
 		{TypeNewest, FlagShardCount, "shards"},
@@ -425,8 +444,10 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	if publish, ok := body["publish"].(map[string]any); ok {
 		dropUnflagged(publish, TypePublish, flags)
 	}
-	if body["passable"] == false {
-		delete(body, "passable")
+	for _, bit := range []string{"passable", "independent"} { // they share the byte of the ack level
+		if body[bit] == false {
+			delete(body, bit)
+		}
 	}
 	if t == TypePublished && flags&FlagEarliest == 0 {
 		delete(body, "earliest")

@@ -136,7 +136,6 @@ func (cfg *Config) Update(next Config) {
 	cfg.LocalMaxAge, cfg.LocalMaxBytes = next.LocalMaxAge, next.LocalMaxBytes
 	cfg.DedupWindow, cfg.MaxKeys = next.DedupWindow, next.MaxKeys
 	cfg.MaxDedupIDs = next.MaxDedupIDs
-	cfg.SharedIDs = cfg.SharedIDs || next.SharedIDs
 	cfg.Unmatched = next.Unmatched
 	cfg.Shards = next.Shards
 	cfg.Importing = next.Importing
