@@ -99,7 +99,7 @@ func (c *Core) publishIndependent(now int64, p *Publish, eff *Effects) {
 		d.refuse(d.duplicates, err, eff)
 		return
 	}
-	c.appendRecords(now, p, accepted{losers: losers}, eff)
+	c.appendHashed(now, p, accepted{losers: losers}, d.takeWinnerHashes(), eff)
 	if p.Batch.ProducerID() != 0 && slices.ContainsFunc(losers, Loser.isRefusal) {
 		// Only this batch keeps a late attempt from storing those records. Like a fence, it must survive a
 		// failover, whatever the log's acks are.
@@ -168,9 +168,9 @@ func (d *decision) inquire(eff *Effects) {
 	for i := range p.Batch.Count() {
 		switch {
 		case d.fates[i] != batch.FateStored:
-		case d.records[i].id == nil && c.cfg.KeepNewest:
+		case !d.records[i].hasID && c.cfg.KeepNewest:
 			d.lose(d.tooManyKeys(i))
-		case d.records[i].id == nil && c.cfg.KeepUnsettled:
+		case !d.records[i].hasID && c.cfg.KeepUnsettled:
 			d.lose(Loser{Record: uint8(i), Fate: batch.FateUnmatched})
 		default:
 			d.lose(Loser{Record: uint8(i), Fate: batch.FateForgotten})
@@ -188,8 +188,13 @@ func (c *Core) repeatLosers(now int64, p *Publish, was *stored, eff *Effects) {
 		return
 	}
 	end := was.base + uint64(was.count)
-	d := decision{core: c, publish: p, now: now, at: c.log.at(now), dependsOn: end}
-	d.readIDs()
+	d := decision{core: c, publish: p, now: now, at: c.log.at(now)}
+	d.findDuplicates()
+	// The winners are duplicates by now. An original after the batch is another record, which has reused an expired id.
+	d.duplicates = slices.DeleteFunc(d.duplicates, func(x Loser) bool {
+		return was.fates.At(int(x.Record)) != batch.FateDuplicate || x.Value >= end
+	})
+	d.dependsOn = end
 	d.readKeys()
 	for i := range p.Batch.Count() {
 		x := Loser{Record: uint8(i), Fate: was.fates.At(i)}
@@ -197,11 +202,10 @@ func (c *Core) repeatLosers(now int64, p *Publish, was *stored, eff *Effects) {
 		case batch.FateStored:
 			continue
 		case batch.FateDuplicate:
-			x.Fate = batch.FateForgotten
-			// A record after the batch is another original, which has reused the expired id.
-			if original, ok := d.original(i); ok && original.base < end {
-				x = duplicateOf(i, original)
+			if slices.ContainsFunc(d.duplicates, func(found Loser) bool { return found.Record == x.Record }) {
+				continue
 			}
+			x.Fate = batch.FateForgotten
 		case batch.FateConflict:
 			switch err := c.keys.require(now, eff); {
 			case err == nil:

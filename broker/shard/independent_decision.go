@@ -5,6 +5,7 @@ package shard
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"hash/maphash"
 	"slices"
 
@@ -21,7 +22,8 @@ type decision struct {
 	at      int64 // shard time (us), which the winners get as their append time
 
 	records [batch.MaxIndependent]candidate
-	fates   [batch.MaxIndependent]batch.Fate // [batch.FateStored] until the record has lost
+	hashes  [batch.MaxIndependent]batch.IDHash // set for each record with a dedup id
+	fates   [batch.MaxIndependent]batch.Fate   // [batch.FateStored] until the record has lost
 
 	duplicates []Loser // duplicates of records in the log, in order
 	others     []Loser // all other losers
@@ -31,30 +33,25 @@ type decision struct {
 	dependsOn    uint64 // offset after the last record that a loser depends on
 	readsControl bool   // the outcome depends on control batches, which take no offsets
 
-	seed  maphash.Seed
-	byID  winnerIndex // the winner with each pair of id and key
-	byKey winnerIndex // the newest winner with each key; filled only if a check reads keys
+	seed  maphash.Seed // for byKey
+	byID  winnerIndex  // the winner with each pair of id and key
+	byKey winnerIndex  // the newest winner with each key; filled only if a check reads keys
 
 	freeKeys int // number of keys that the cache can still take; negative if it is over its limit
 	unfit    int // number of records whose keys did not fit
 }
 
-// candidate is what a [decision] knows of a record. The slices alias the batch.
+// candidate is what a [decision] knows of a record.
 type candidate struct {
-	id, key []byte // key is set for a record without an id only by [decision.readKeys]
-	deletes bool   // the record is a tombstone
-	rank    uint8  // number of winners before this winner
+	key     []byte // set by [decision.readKeys]; it aliases the batch
+	deletes bool   // the record is a tombstone; set with key
+	hasID   bool
+	rank    uint8 // number of winners before this winner
 }
 
 // winnerIndex is a hash table with linear probing, which is at most half full. A cell holds the index of a record
 // plus one, or 0 if it is empty.
 type winnerIndex [2 * batch.MaxIndependent]uint16
-
-func (d *decision) readIDs() {
-	for r := range d.publish.Batch.DedupIDs() {
-		d.records[r.Index].id, d.records[r.Index].key = r.ID, r.Key
-	}
-}
 
 func (d *decision) readKeys() {
 	var m batch.Meta
@@ -66,25 +63,29 @@ func (d *decision) readKeys() {
 	}
 }
 
-// original returns the record in the log of which record i is a duplicate.
-func (d *decision) original(i int) (stored, bool) {
-	r := &d.records[i]
-	if r.id == nil {
-		return stored{}, false
-	}
-	return d.core.dedups.original(r.id, r.key, d.at)
-}
-
 // findDuplicates finds the duplicates of records in the log, including pending ones.
 func (d *decision) findDuplicates() {
-	d.readIDs()
-	for i := range d.publish.Batch.Count() {
-		if was, ok := d.original(i); ok {
-			d.fates[i] = batch.FateDuplicate
-			d.duplicates = append(d.duplicates, duplicateOf(i, was))
+	for r := range d.publish.Batch.DedupIDs() {
+		d.records[r.Index].hasID = true
+		d.hashes[r.Index] = batch.HashID(r.ID, r.Key)
+		if was, ok := d.core.dedups.originalOf(d.hashes[r.Index], r.ID, d.at); ok {
+			d.fates[r.Index] = batch.FateDuplicate
+			d.duplicates = append(d.duplicates, duplicateOf(r.Index, was))
 			d.dependsOn = max(d.dependsOn, was.base+1)
 		}
 	}
+}
+
+// takeWinnerHashes returns the hashes of the winners' dedup ids, in order. It overwrites d.hashes.
+func (d *decision) takeWinnerHashes() []batch.IDHash {
+	n := 0
+	for i := 0; n < d.newIDs; i++ {
+		if d.records[i].hasID && d.fates[i] == batch.FateStored {
+			d.hashes[n] = d.hashes[i]
+			n++
+		}
+	}
+	return d.hashes[:n]
 }
 
 // requireVersions returns an error if the shard cannot check the conditions that are still open. The error names a
@@ -148,8 +149,8 @@ type checks struct {
 func (d *decision) decideRecord(i int, want *Condition, checks checks) {
 	c, r := d.core, &d.records[i]
 	var idCell, keyCell *uint16
-	if r.id != nil {
-		if idCell = d.cellOfID(r); *idCell != 0 {
+	if r.hasID {
+		if idCell = d.cellOfID(&d.hashes[i]); *idCell != 0 {
 			d.lose(duplicateOf(i, stored{base: d.offsetOf(*idCell), generation: c.cfg.Generation, appendTime: d.at}))
 			return
 		}
@@ -254,21 +255,15 @@ func (d *decision) offsetOf(winner uint16) uint64 {
 	return d.core.log.nextOffset + uint64(d.records[winner-1].rank)
 }
 
-// cellOfID returns the cell of the winner with a record's id and key, or else the empty cell for it.
-func (d *decision) cellOfID(r *candidate) *uint16 {
-	for h := 31*maphash.Bytes(d.seed, r.id) + maphash.Bytes(d.seed, r.key); ; h++ {
+// cellOfID returns the cell of the winner whose id and key have a hash, or else the empty cell for it.
+func (d *decision) cellOfID(hash *batch.IDHash) *uint16 {
+	for h := binary.LittleEndian.Uint64(hash[:]); ; h++ {
 		cell := &d.byID[h%uint64(len(d.byID))]
-		if *cell == 0 {
-			return cell
-		}
-		if other := &d.records[*cell-1]; bytes.Equal(other.id, r.id) && sameKey(other.key, r.key) {
+		if *cell == 0 || d.hashes[*cell-1] == *hash {
 			return cell
 		}
 	}
 }
-
-// sameKey reports whether two keys are equal. No key differs from an empty one.
-func sameKey(a, b []byte) bool { return (a == nil) == (b == nil) && bytes.Equal(a, b) }
 
 // cellOfKey returns the cell of the newest winner with a key, or else the empty cell for it.
 func (d *decision) cellOfKey(key []byte) *uint16 {

@@ -200,6 +200,12 @@ func (c *Core) admit(p *Publish) *code.Error {
 
 // appendRecords appends an accepted batch: step 2 of the commit path.
 func (c *Core) appendRecords(now int64, p *Publish, x accepted, eff *Effects) {
+	c.appendHashed(now, p, x, nil, eff)
+}
+
+// appendHashed is [Core.appendRecords] for a caller that has hashed the batch's dedup ids; see [dedups.rememberHashed].
+// The hashes are no part of x, whose contents escape to the heap.
+func (c *Core) appendHashed(now int64, p *Publish, x accepted, hashes []batch.IDHash, eff *Effects) {
 	c.log.rollFor(now, int64(p.Batch.Size()), eff)
 	c.log.open(now, eff)
 	c.producers.announce(now, p, eff) // after the roll, because a checkpoint would not repeat it
@@ -229,7 +235,7 @@ func (c *Core) appendRecords(now int64, p *Publish, x accepted, eff *Effects) {
 		c.producers.store(id, storedOf(p.Batch), c.log.ceiling)
 	}
 	c.queue.fill.appended += int64(p.Batch.Size())
-	c.dedups.remember(p.Batch)
+	c.dedups.rememberHashed(p.Batch, hashes)
 	c.keys.appended(now, p.Batch)
 }
 

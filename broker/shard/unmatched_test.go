@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -214,5 +215,46 @@ func TestTickWithoutAGroupIsDroppedButNotRefused(t *testing.T) {
 		if got := r.c.View().Ceiling; got != 1 || r.c.Depth() != 1-dropped {
 			t.Errorf("rule %d: %d ticks, and a depth of %d", rule, got, r.c.Depth())
 		}
+	}
+}
+
+// Q21
+func TestUnmatchedKeyFailsOnlyItsOwnIndependentRecord(t *testing.T) {
+	r := newRuleRig(t, UnmatchedRefuse)
+	r.cfg.SharedIDs = true
+	r.c.Update(r.cfg)
+	r.create(matching("eu/#"))
+	r.step(&Publish{Batch: r.build(keyed("us/1"), keyed("eu/1"), batch.Record{}), Independent: true, To: "push"})
+	want := []Loser{{Record: 0, Fate: batch.FateUnmatched}, {Record: 2, Fate: batch.FateUnmatched}}
+	if a := r.got["push"]; a.Err != nil || a.Ack.Count != 1 || !slices.Equal(a.Ack.Losers, want) {
+		t.Errorf("the response is %+v, %v", a.Ack, a.Err)
+	}
+
+	// A client would take listed records out of the batch, although they may be duplicates.
+	early := &Publish{Independent: true, Previous: 1, To: "early"}
+	b := batch.NewBuilder(batch.Limits{})
+	_ = b.Add(keyed("us/1"))
+	early.Batch, _ = b.Build(7, 2, batch.None)
+	r.step(early)
+	if err := r.got["early"].Err; err == nil || err.Code != code.ProducerUnknown || !err.Details.Refused.Empty() {
+		t.Errorf("a batch that is out of order got %+v", err)
+	}
+}
+
+// The deletion of the group that would select the record may be rolled back.
+func TestUnmatchedLoserWaitsForPendingGroups(t *testing.T) {
+	r := newRuleRig(t, UnmatchedRefuse)
+	r.cfg.SharedIDs = true
+	r.c.Update(r.cfg)
+	r.create(matching("eu/#"))
+	var eff Effects
+	r.c.Step(r.now, &GroupCommand{Command: group.Command{ID: [16]byte{0xff}, Op: group.Delete, Name: "g", To: "delete"}}, &eff)
+	r.c.Step(r.now, &Publish{Batch: r.build(keyed("eu/1")), Independent: true, To: "push"}, &eff)
+	if len(eff.Answers) > 0 {
+		t.Fatalf("before the commit, the responses are %+v", eff.Answers)
+	}
+	r.c.Step(r.now, Flushed{Length: r.c.log.length}, &eff)
+	if a := eff.Answers[len(eff.Answers)-1]; a.To != "push" || a.Ack.Refusal == nil || a.Ack.Losers[0].Fate != batch.FateUnmatched {
+		t.Errorf("the last response is %+v", a)
 	}
 }

@@ -58,6 +58,7 @@ func mutations() []mutation {
 	all = append(all, fileReplacementRules()...)
 	all = append(all, postgresOutboxRules()...)
 	all = append(all, idleRules()...)
+	all = append(all, independentBatchRules()...)
 	all = append(all, selectionRules()...)
 	all = append(all, storedCatalogRules()...)
 	all = append(all, migrationRules()...)

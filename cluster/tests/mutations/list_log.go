@@ -46,8 +46,8 @@ func logRules() []mutation {
 			name: "acknowledge-a-retry-of-a-pending-batch",
 			why:  "S2: the original may still be rolled back.",
 			file: "broker/shard/responder.go",
-			old:  "	if was.base < r.log.ceiling {\n",
-			new:  "	if was.base < r.log.nextOffset {\n",
+			old:  "r.respondAfterOffsets(was.base+1,",
+			new:  "r.respondAfterOffsets(0,",
 
 			caught: by("broker/shard", "TestRetryIsStoredOnce"),
 		},
@@ -64,8 +64,8 @@ func logRules() []mutation {
 			name: "check-a-condition-against-committed-state",
 			why:  "R16: a compare-and-set decided outside the ordered append lets two writers pass.",
 			file: "broker/shard/conditions.go",
-			old:  "		if known {\n",
-			new:  "		if known && !n.pending {\n",
+			old:  "	if known {\n",
+			new:  "	if known && !n.pending {\n",
 
 			caught: by("broker/shard", "TestExactlyOneWins"),
 		},

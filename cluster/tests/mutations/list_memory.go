@@ -10,8 +10,8 @@ func memoryRules() []mutation {
 			name: "confirm-a-settlement-before-it-is-stored",
 			why:  "R13: a crash would undo a confirmed commit.",
 			file: "broker/shard/responder.go",
-			old:  "	if sequence < r.log.mark {\n		eff.Answers = append(eff.Answers, a)\n",
-			new:  "	if sequence < r.log.length+1 {\n		eff.Answers = append(eff.Answers, a)\n",
+			old:  "	if sequence < r.log.mark {\n",
+			new:  "	if sequence < r.log.length+1 {\n",
 
 			caught: by("broker/shard", "TestCursorIsDurableBeforeItIsAcknowledged"),
 		},
