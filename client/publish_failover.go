@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,13 +46,24 @@ type laneHealth struct {
 	lastAdded    uint64         // the value of route.batches when the lane last took a record
 
 	monitored bool
-	stop      context.CancelFunc // ends the monitor
+	monitor   *monitor // nil if the lane is not in use, or needs none
 }
 
-// monitor watches a lane from its own goroutine, because run may be blocked in a dial or a write. It
-// moves batches off an unavailable shard, and chooses between the direct and a forwarded path.
+// monitors checks a publisher's lanes that are in use, from one goroutine that ends with the last of them.
+type monitors struct {
+	mu      sync.Mutex
+	added   []*monitor // those that the goroutine has yet to take over
+	running bool
+}
+
+// monitor watches a lane, whose writer may be blocked in a dial or a write. It moves batches off an
+// unavailable shard, and chooses between the direct and a forwarded path.
 type monitor struct {
 	*lane
+	// stopAction is set while a goroutine acts on a check, and cancels it. lane.mu guards it. That goroutine
+	// owns the other fields meanwhile.
+	stopAction context.CancelFunc
+
 	seen      uint64    // laneHealth.stored at the last check
 	progress  time.Time // when the lane was last seen idle or storing
 	redialed  time.Time // when the last attempt to reach the leader directly ended
@@ -66,22 +78,41 @@ func (l *lane) startMonitor() {
 	if len(l.r.lanes) == 1 && !l.p.c.router.Clustered() {
 		return
 	}
-	ctx, cancel := context.WithCancel(l.p.ctx)
-	l.health.stop = cancel
-	m := &monitor{lane: l, seen: l.health.stored, progress: time.Now(), candidate: int(l.shard)}
-	l.p.wg.Go(func() {
-		for more := true; more; {
-			more = wait.Sleep(ctx, monitorInterval) && m.check(ctx)
-		}
-	})
+	l.health.monitor = &monitor{lane: l, seen: l.health.stored, progress: time.Now(), candidate: int(l.shard)}
+	all := &l.p.monitors
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.added = append(all.added, l.health.monitor)
+	if !all.running {
+		all.running = true
+		l.p.wg.Go(func() { all.run(l.p.ctx) })
+	}
+}
+
+func (all *monitors) run(ctx context.Context) {
+	var active []*monitor
+	for running := true; running && wait.Sleep(ctx, monitorInterval); {
+		all.mu.Lock()
+		active, all.added = append(active, all.added...), nil
+		all.mu.Unlock()
+		active = slices.DeleteFunc(active, func(m *monitor) bool { return !m.check(ctx) })
+		all.mu.Lock()
+		running = len(active)+len(all.added) > 0
+		all.running = running
+		all.mu.Unlock()
+	}
 }
 
 // stopMonitor does not wait. The caller holds mu.
 func (l *lane) stopMonitor() {
-	if h := &l.health; h.stop != nil {
-		h.stop()
-		h.monitored, h.stop = false, nil
+	h := &l.health
+	if h.monitor == nil {
+		return
 	}
+	if stop := h.monitor.stopAction; stop != nil {
+		stop()
+	}
+	h.monitored, h.monitor = false, nil
 }
 
 // down reports whether the shard seems unavailable. On a single node, a lost connection affects all
@@ -94,10 +125,25 @@ func (l *lane) down() bool {
 	return l.health.refused || (l.p.c.router.Clustered() && s.conn.SilentFor(silentShard))
 }
 
-// check looks at the lane once. It returns false if the lane is no longer in use.
+// finding is the result of a check.
+type finding struct {
+	stream  *publishStream // nil if there is none
+	stalled time.Duration  // how long the lane has made no progress
+	down    bool           // see [lane.down]
+	waited  bool           // the lane has been patient enough
+	avoided bool           // records without a key avoid the shard
+	movable bool           // a batch may be able to leave the shard
+}
+
+// check looks at the lane once. It returns false if the lane is no longer in use. It never blocks, because
+// the other lanes' checks would wait: an action gets a goroutine, and suspends this lane's checks.
 func (m *monitor) check(ctx context.Context) bool {
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	h := &m.health
+	if h.monitor != m || m.stopAction != nil {
+		return h.monitor == m
+	}
 	idle, storing := lineOf(m.lane).Len() == 0 && m.open == nil, h.stored != m.seen
 	if idle || storing {
 		m.progress = time.Now()
@@ -110,37 +156,55 @@ func (m *monitor) check(ctx context.Context) bool {
 	if stalled >= hungShard && lineOf(m.lane).Outstanding() > 0 {
 		h.proven, h.refused = false, true
 	}
-	s, down, avoided := h.stream, m.down(), h.avoided.Load()
+	f := finding{stream: h.stream, stalled: stalled, down: m.down(), avoided: h.avoided.Load()}
 	// A batch is withheld only from a broker that has been silent for shardPatience already.
-	waited := stalled >= shardPatience || m.withholds()
-	movable := m.open != nil && !m.open.pinned
+	f.waited = stalled >= shardPatience || m.withholds()
+	f.movable = m.open != nil && !m.open.pinned
 	for _, it := range lineOf(m.lane).Items() {
-		movable = movable || !it.Value.pinned
+		f.movable = f.movable || !it.Value.pinned
 	}
 	m.seen = h.stored
-	if ctx.Err() == nil && idle && !storing && !avoided {
+	if idle && !storing && !f.avoided {
 		m.stopMonitor()
-	}
-	m.mu.Unlock()
-	if ctx.Err() != nil {
 		return false
 	}
-	if waited && m.p.c.router.Clustered() { // before evacuate, whose probes block until they have a live route
+	if !f.healthy() {
+		ctx, m.stopAction = context.WithCancel(ctx)
+		m.p.wg.Go(func() {
+			m.act(ctx, f)
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.stopAction()
+			m.stopAction = nil
+		})
+	}
+	return true
+}
+
+// healthy reports whether [monitor.act] would do nothing.
+func (f finding) healthy() bool {
+	if s := f.stream; s != nil && (s.forwarded || s.conn.SilentFor(silentPath)) {
+		return false
+	}
+	return f.stalled < monitorInterval && !f.waited && !f.avoided
+}
+
+func (m *monitor) act(ctx context.Context, f finding) {
+	if f.waited && m.p.c.router.Clustered() { // before evacuate, whose probes block until they have a live route
 		m.p.c.router.FollowWidely() // the brokers that would report a new leader may be silent too
 		m.p.c.router.Ping()         // so may the new leader, which then needs a detour
 	}
-	switch stuck := down && waited && len(m.r.lanes) > 1; {
-	case stuck && movable:
+	switch stuck := f.down && f.waited && len(m.r.lanes) > 1; {
+	case stuck && f.movable:
 		m.evacuate(ctx)
 	case stuck:
-		h.avoided.Store(true)
-	case avoided && (!m.r.keyless.Load() || m.serves(ctx, m.lane)):
+		m.health.avoided.Store(true)
+	case f.avoided && (!m.r.keyless.Load() || m.serves(ctx, m.lane)):
 		m.resume()
 	}
-	if s != nil && m.p.c.router.Clustered() && (!idle || storing || avoided) {
-		m.checkPath(ctx, s, stalled, down)
+	if f.stream != nil && m.p.c.router.Clustered() {
+		m.checkPath(ctx, f.stream, f.stalled, f.down)
 	}
-	return true
 }
 
 // evacuate moves the lane's batches to a shard that is served, if it finds one. A shard that does not
@@ -249,7 +313,7 @@ func (m *monitor) checkPath(ctx context.Context, s *publishStream, stalled time.
 	m.p.c.router.Sweep()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.signal()
+	m.wakeRun()
 }
 
 // mobility decides whether a batch may leave an unavailable shard. Each shard must still store a
@@ -391,6 +455,6 @@ func (l *lane) moveTo(to *lane) {
 	to.health.lastAdded, to.health.holdsSticky = l.r.batches.Load(), !to.health.proven
 	to.wakeWriter(time.Now())
 	to.armExpiry() // these deadlines may precede the one that the timer is set to
-	to.signal()
-	l.signal()
+	to.wakeRun()
+	l.wakeRun()
 }

@@ -27,18 +27,19 @@ const (
 var errLaneEnded = errors.New("publish lane has ended")
 
 // lane carries one publisher's batches to one shard, in order. Callers add records under mu. One
-// goroutine (run) writes them, and one per connection (publishStream.read) reads the responses.
+// goroutine (run) connects and handles timeouts. If the shard has a lane of its own, run also writes, and
+// publishStream.read reads the responses. On a [sharedLane], two goroutines do that for all its shards.
 //
 // A record takes these steps:
 //
 //  1. [Publisher.accept], on the caller's goroutine: resolve the log to a [route], check the record,
 //     charge the client's buffer and choose the lane.
 //  2. Add the record to the lane's open batch, a [flight]. A [Future] is a flight and an index in it.
-//  3. Seal the batch when it is full, or as soon as run may send it. A batch therefore grows only
-//     while the [window.Pace] holds it, the broker's window is full, or the lane is down.
+//  3. Seal the batch when it is full, or as soon as the writer may send it. A batch therefore grows only
+//     while the [window.Pace] holds it, it waits for a wave, or the lane is down.
 //  4. Take it from the [order.Line], which gives it a producer id, a sequence and its predecessor's
-//     sequence. run then encodes and writes it without holding mu.
-//  5. Pass the response to the line. It finishes the batch, or rewinds so that run resends it and
+//     sequence. The writer then encodes and writes it without holding mu.
+//  5. Pass the response to the line. It finishes the batch, or rewinds so that it is resent with
 //     its successors. If the connection or the leader is lost, run connects again and resends.
 //  6. Complete the flight: release its share of the buffer and wake its futures.
 //
@@ -49,7 +50,7 @@ var errLaneEnded = errors.New("publish lane has ended")
 //     its sequence. Pipelining and retries therefore cause no reordering and no duplicates. Batches
 //     without a producer id are not resent once they may have been stored.
 //   - A batch moves to another shard or log only if it is certainly not stored.
-//   - A batch does not finish while run encodes it; see [publishStream.checkOwed].
+//   - A batch does not finish while it is encoded; see [publishStream.checkOwed] and publishStream.writing.
 //   - Every flight completes exactly once: with its result, at its deadline, or when the publisher
 //     stops. If it may have been stored, its error has the class [Unknown].
 type lane struct {
@@ -60,7 +61,7 @@ type lane struct {
 	wake          chan struct{} // capacity 1
 	// refusal is the last retryable error since a batch was stored. Timeouts report it.
 	refusal atomic.Pointer[Error]
-	// solo is how many more small batches the shard sends before it uses a [sharedLane] again.
+	// solo is how many more batches the shard sends before it uses a [sharedLane] again.
 	solo atomic.Int32
 	// probeUntil is when the shard forgets the dedup ids of keys that have left it; nil if unknown.
 	probeUntil atomic.Pointer[time.Time]
@@ -71,8 +72,9 @@ type lane struct {
 	started bool    // run has been started
 	ended   bool    // takes no more records
 	awake   bool    // run has been woken and has not looked yet
-	held    bool    // the open batch waits for the broker's window, which wakes run
 	paced   bool    // the next batch waits for its pace; run has set a timer, or a response wakes it
+	// alarm is when run looks at the lane without being woken; zero for never.
+	alarm time.Time
 	// unlisted is set if the node has reported the log as gone. run then ends once the lane is idle. The lane
 	// itself stays, so that only the response to a record decides what happens to that record.
 	unlisted bool
@@ -114,7 +116,7 @@ func newLane(p *Publisher, r *route, shard uint32) *lane {
 	}
 }
 
-// wakeWriter starts run, or wakes it if it can make progress. The caller holds mu.
+// wakeWriter starts run, or tells the writer of a new record. The caller holds mu.
 func (l *lane) wakeWriter(now time.Time) {
 	if !l.health.monitored {
 		l.startMonitor()
@@ -128,16 +130,30 @@ func (l *lane) wakeWriter(now time.Time) {
 		l.p.wg.Go(l.run)
 		return
 	}
+	if s := l.sharedStream(); s != nil {
+		l.offer(s, now)
+		s.shared.noteRecord(now)
+		return
+	}
 	// With nothing in flight, no response will wake run. With only abandoned batches in flight, it
 	// may sleep past this record's deadline.
 	asleep := (lineOf(l).Outstanding() == 0 || lineOf(l).Len() == 0) && l.open != nil && l.open.count == 1
-	if !l.awake && (asleep || !lineOf(l).IsUp() || (!l.paced && lineOf(l).Ready(now))) && (!l.held || lineOf(l).Unwritten() > 0) {
-		l.signal()
+	if !l.awake && (asleep || !lineOf(l).IsUp() || (!l.paced && lineOf(l).Ready(now))) {
+		l.wakeRun()
 	}
 }
 
-// signal wakes run. The caller holds mu.
+// signal tells the writer of a sealed batch, which the pace may not hold. The caller holds mu.
 func (l *lane) signal() {
+	if s := l.sharedStream(); s != nil {
+		l.offer(s, time.Now())
+		return
+	}
+	l.wakeRun()
+}
+
+// wakeRun wakes run. The caller holds mu.
+func (l *lane) wakeRun() {
 	l.awake = true
 	wait.Signal(l.wake)
 }
@@ -150,7 +166,7 @@ func (l *lane) end(fatal *Error) {
 	if fatal != nil && l.fatal == nil {
 		l.fatal = fatal
 	}
-	l.signal()
+	l.wakeRun()
 }
 
 // flights returns every batch that is not done.
@@ -171,10 +187,10 @@ func (l *lane) unlist() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.unlisted = true
-	l.signal()
+	l.wakeRun()
 }
 
-// run writes the lane's batches until nothing is left and the lane has ended or is unlisted, or until the
+// run sends the lane's batches until nothing is left and the lane has ended or is unlisted, or until the
 // publisher is stopped.
 func (l *lane) run() {
 	defer l.r.running.Done()
@@ -205,7 +221,7 @@ func (l *lane) run() {
 		case step.connect:
 			s = l.connect(ctx, step.wakeAt)
 		case len(step.items) > 0:
-			if err := l.write(s, step.items); err != nil {
+			if err := l.writeOwn(s, step.items); err != nil {
 				s.fail(err)
 			}
 		default:
@@ -248,18 +264,27 @@ type step struct {
 
 // next decides the next step. The previous step's batches have been written by now.
 func (l *lane) next(s *publishStream) step {
+	if s != nil {
+		s.writing.Lock()
+		defer s.writing.Unlock()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now, wasHeld := time.Now(), l.held
-	l.awake, l.held, l.paced = false, false, false
-	if wasHeld {
-		defer func() {
-			if !l.held {
-				s.share.Cancel(now) // the batch may have left without using the permit
-			}
-		}()
+	now := time.Now()
+	l.awake, l.paced = false, false
+	if l.sharedStream() == nil {
+		lineOf(l).Written(now)
 	}
-	lineOf(l).Written(now)
+	st := l.plan(s, now)
+	if l.sharedStream() != nil && l.alarm.After(now) {
+		st.wakeAt = sooner(st.wakeAt, l.alarm) // or the sender would have to wake run for the next batch
+	}
+	l.alarm = st.wakeAt
+	return st
+}
+
+// plan is [lane.next] under its locks.
+func (l *lane) plan(s *publishStream, now time.Time) step {
 	// Only their responses prove that the batches sent to a deleted log were not stored.
 	if l.fatal != nil && (!logGone(l.fatal) || lineOf(l).Outstanding() == 0) {
 		l.seal()
@@ -298,7 +323,11 @@ func (l *lane) next(s *publishStream) step {
 		st.wakeAt = sooner(st.wakeAt, now.Add(withholdPoll))
 		return st
 	}
-	st.items = l.take(s, now)
+	if s.shared != nil {
+		l.offer(s, now)
+		return st
+	}
+	st.items = l.take(s, ownTurn, now)
 	st.gather = lineOf(l).Outstanding() > l.pace.Limit() // only singles exceed that
 	if s.move.blocked {
 		st.wakeAt = sooner(st.wakeAt, now.Add(reservePoll))

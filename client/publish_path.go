@@ -4,8 +4,6 @@ package client
 
 import (
 	"context"
-	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,7 +13,7 @@ import (
 	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/order"
 	"margay.dev/client/internal/routing"
-	"margay.dev/client/internal/window"
+	"margay.dev/client/internal/wave"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -24,10 +22,9 @@ import (
 )
 
 const (
-	// A shard leaves the shared lane after a batch above bulkBatch, which is cheaper to write in
-	// place and would delay the other shards. It returns after soloBatches consecutive batches of at
-	// most joinBelow.
-	bulkBatch   = 64 << 10
+	// bulkBatch is the size above which a batch prefers the bulk connection.
+	bulkBatch = 64 << 10
+	// soloBatches is how many batches an overloaded or unresponsive shard sends on a lane of its own.
 	soloBatches = 64
 )
 
@@ -37,9 +34,8 @@ type brokers struct {
 	all map[*link.Conn]*broker
 }
 
-// broker is the window and the shared lane of the shards that use one connection.
+// broker holds the shared lane of the shards that use one connection.
 type broker struct {
-	window window.Window
 	users  int           // guarded by brokers.mu
 	gate   chan struct{} // guards shared, and is held while it is opened
 	shared *sharedLane
@@ -67,22 +63,25 @@ func (b *brokers) release(conn *link.Conn) {
 	}
 }
 
-// sharedLane carries the small batches of several shards to one broker, so that they share writes
-// and packets in both directions. It ends when it fails or its last stream leaves.
+// sharedLane carries the batches of several shards to one broker, so that they share writes and packets
+// in both directions. It has a [sender] and a reader, and ends when it fails or its last stream leaves.
 type sharedLane struct {
-	lane *session.Lane
+	waves
+	conn  *link.Conn
+	lane  *session.Lane
+	ended chan struct{} // closed when the reader has returned
 
 	mu      sync.Mutex
 	streams map[*publishStream]struct{} // nil once the lane has ended
 	last    uint64                      // correlation id
 	pending map[uint64]sharedRequest
-	drained chan struct{} // closed when a full queue has emptied; nil if no stream waits
 }
 
 // sharedRequest identifies a request whose response is outstanding.
 type sharedRequest struct {
 	stream *publishStream
 	ticket uint64
+	batch  wave.Batch
 }
 
 // openShared is like [openLeaderLane], but attaches s to the shared lane of the target's broker.
@@ -126,9 +125,15 @@ func (b *broker) attach(ctx context.Context, conn *link.Conn, s *publishStream) 
 	if err != nil {
 		return nil, err
 	}
-	t := &sharedLane{lane: lane, streams: map[*publishStream]struct{}{s: {}}, pending: map[uint64]sharedRequest{}}
+	lane.SetGather(true) // the shards close their producers at about the same time
+	t := &sharedLane{
+		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), conn: conn, lane: lane, ended: make(chan struct{}),
+		streams: map[*publishStream]struct{}{s: {}}, pending: map[uint64]sharedRequest{},
+	}
 	b.shared = t
+	s.l.p.wg.Go((&sender{sharedLane: t, compression: s.l.p.cfg.compression}).run)
 	s.l.p.wg.Go(func() {
+		defer close(t.ended)
 		defer context.AfterFunc(s.l.p.ctx, func() { lane.Reset(code.Cancelled) })()
 		t.end(t.read())
 	})
@@ -149,7 +154,13 @@ func (t *sharedLane) add(s *publishStream) bool {
 func (t *sharedLane) detach(s *publishStream) {
 	t.mu.Lock()
 	delete(t.streams, s)
-	maps.DeleteFunc(t.pending, func(_ uint64, r sharedRequest) bool { return r.stream == s })
+	for corr, r := range t.pending {
+		if r.stream == s {
+			delete(t.pending, corr)
+			t.gate.Ended(&s.rider.shard, r.batch)
+		}
+	}
+	t.review(time.Now())
 	unused := len(t.streams) == 0
 	if unused {
 		t.streams = nil
@@ -176,45 +187,25 @@ func (t *sharedLane) end(err error) {
 func (t *sharedLane) register(s *publishStream, ticket uint64) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// Only requests that overlap with those of other shards can share a write.
-	previous, waits := t.pending[t.last]
-	t.lane.SetGather(waits && previous.stream != s)
+	r := sharedRequest{stream: s, ticket: ticket}
+	if ticket == s.rider.ticket {
+		r.batch = t.gate.Add(&s.rider.shard, s.rider.records)
+	}
 	t.last++
-	t.pending[t.last] = sharedRequest{s, ticket}
+	t.pending[t.last] = r
 	return t.last
 }
 
-// send queues whole frames. If the queue is full, it waits until the queue is empty or s fails. The
-// lane's write timeout bounds that wait.
-func (t *sharedLane) send(s *publishStream, parts ...[]byte) error {
-	for {
-		if err := t.lane.Send(parts...); !errors.Is(err, session.ErrLaneFull) {
-			return err
-		}
-		t.mu.Lock()
-		if t.drained == nil {
-			t.drained = make(chan struct{})
-		}
-		drained := t.drained
-		t.mu.Unlock()
-		if t.lane.HoldsAtMost(0, t.wakeSenders) {
-			continue
-		}
-		select {
-		case <-drained:
-		case <-s.down:
-			return errLaneEnded
-		}
+// answered notes a request's final response. The caller holds mu.
+func (t *sharedLane) answered(h wire.Header, r sharedRequest) {
+	delete(t.pending, h.Corr)
+	now := time.Now()
+	if h.Type == wire.TypePublished {
+		t.gate.Stored(&r.stream.rider.shard, r.batch, now)
+	} else {
+		t.gate.Ended(&r.stream.rider.shard, r.batch)
 	}
-}
-
-func (t *sharedLane) wakeSenders() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.drained != nil {
-		close(t.drained)
-		t.drained = nil
-	}
+	t.review(now)
 }
 
 // read passes each response to its stream, and returns the error that ends the lane.
@@ -231,8 +222,8 @@ func (t *sharedLane) read() error {
 		}
 		t.mu.Lock()
 		r, ok := t.pending[h.Corr]
-		if h.Type != wire.TypeWaiting {
-			delete(t.pending, h.Corr)
+		if ok && h.Type != wire.TypeWaiting {
+			t.answered(h, r)
 		}
 		known := h.Corr != 0 && h.Corr <= t.last
 		t.mu.Unlock()
@@ -249,17 +240,10 @@ func (t *sharedLane) read() error {
 	}
 }
 
-// choosePath moves the lane off or onto the shared lane, according to the size of a batch just sent.
+// countSolo counts batches on the shard's own lane, and returns the shard to the shared lane after the last.
 // The move waits for the outstanding responses, which keeps the order.
-func (s *publishStream) choosePath(size int) {
-	l := s.l
-	switch {
-	case s.shared != nil && size > bulkBatch:
-		s.leaveShared()
-	case s.shared != nil || s.forwarded || len(l.r.lanes) == 1:
-	case size > joinBelow:
-		l.solo.Store(soloBatches)
-	case l.solo.Add(-1) == 0:
+func (s *publishStream) countSolo(batches int) {
+	if !s.forwarded && len(s.l.r.lanes) > 1 && s.l.solo.Add(-int32(batches)) <= 0 {
 		s.superseded.Store(true)
 	}
 }
@@ -366,7 +350,7 @@ func (s *publishStream) releaseAll() {
 	s.move.reserved = nil
 }
 
-// dialBulk starts step 1 for a stream on the shared connection. Only run calls it.
+// dialBulk starts step 1 for a stream on the shared connection. Only the writer calls it.
 func (s *publishStream) dialBulk() {
 	if s.move.dialing.Swap(true) {
 		return

@@ -13,9 +13,10 @@ import (
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/router/hash"
 	"margay.dev/wire/await"
+	"margay.dev/wire/code"
 )
 
-// sharded is a publisher that has stored one record in each shard, so that its window applies.
+// sharded is a publisher that has stored one record in each shard, so that their batches count in its waves.
 type sharded struct {
 	*client.Publisher
 	broker *fakebroker.Broker
@@ -77,7 +78,7 @@ func TestIdlePublisherSendsEachRecordAtOnce(t *testing.T) {
 }
 
 func TestStalledShardsDoNotHoldUpTheOthers(t *testing.T) {
-	const shards, stalled = 40, 39 // their batches exceed any window
+	const shards, stalled = 40, 39 // their batches hold any wave
 	s := newSharded(t, shards)
 	hold := make(chan struct{})
 	s.broker.Script(func(x *fakebroker.Script) {
@@ -105,24 +106,56 @@ func TestStalledShardsDoNotHoldUpTheOthers(t *testing.T) {
 	}
 }
 
-func TestOrderHoldsWhenAShardLeavesAndRejoinsTheSharedLane(t *testing.T) {
-	b := fakebroker.New(t)
-	c := connect(t, b, client.WithoutIdempotence())
-	s := shardedOf(t, b, c, 2)
-	want := []string{"first"}
-	for round := range 3 {
-		before := b.Lanes()
-		for i := range 20 { // enough to fill the shared lane's queue
-			want = append(want, value(len(want))+strings.Repeat("x", i%2*600<<10))
-			s.send(t, 0, want[len(want)-1])
+func TestLargeBatchesStayOnTheSharedLane(t *testing.T) {
+	for name, codec := range map[string]client.Compression{"plain": client.NoCompression, "compressed": client.Zstd} {
+		t.Run(name, func(t *testing.T) {
+			const shards = 4
+			s := newSharded(t, shards, client.WithoutIdempotence(), client.WithCompression(codec))
+			want := []string{"first"}
+			for round := range 2 {
+				before := s.broker.Lanes()
+				for i := range 10 {
+					want = append(want, value(len(want))+strings.Repeat("x", i%2*600<<10))
+					for shard := range shards {
+						s.send(t, shard, want[len(want)-1])
+					}
+				}
+				if err := s.Flush(within(t)); err != nil {
+					t.Fatal(err)
+				}
+				if n := s.broker.Lanes() - before; round > 0 && n > 1 { // one may open late, on the bulk connection
+					t.Errorf("a burst of large records has opened %d lanes", n)
+				}
+			}
+			for shard := range shards {
+				if !slices.Equal(s.broker.Values(s.log, shard), want) {
+					t.Errorf("shard %d: records were lost, repeated or reordered", shard)
+				}
+			}
+		})
+	}
+}
+
+func TestOverloadedShardLeavesAndRejoinsTheSharedLane(t *testing.T) {
+	s := newSharded(t, 2)
+	var refused atomic.Bool
+	s.broker.Script(func(x *fakebroker.Script) {
+		x.Publish = func(fakebroker.Publish) fakebroker.Verdict {
+			if refused.Swap(true) {
+				return fakebroker.Verdict{}
+			}
+			return fakebroker.Verdict{Err: code.New(code.Overloaded, "the queue is full")}
 		}
+	})
+	before, want := s.broker.Lanes(), []string{"first"}
+	for round := range 2 { // a shard that had not returned would open no lane in the second
+		refused.Store(false)
 		for range 100 {
 			want = append(want, value(len(want)))
 			s.store(t, 0, want[len(want)-1])
 		}
-		// The first burst also opens the bulk connection. In each, the shard opens its own lane and returns.
-		if n := b.Lanes() - before; round > 0 && (n < 1 || n > 2) {
-			t.Errorf("burst %d of large records has opened %d lanes", round+1, n)
+		if n := s.broker.Lanes() - before; n != round+1 {
+			t.Errorf("%d refusals have opened %d lanes", round+1, n)
 		}
 	}
 	if !slices.Equal(s.broker.Values(s.log, 0), want) {

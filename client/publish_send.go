@@ -22,7 +22,6 @@ func (l *lane) lost(s *publishStream) {
 	l.trouble = s.classify(s.err).Error()
 	l.mu.Lock()
 	l.forgetStream()
-	l.held = false
 	if s.target.Moved() { // the previous leader's refusals do not apply to the new one
 		lineOf(l).RetryBy(time.Now())
 		l.change = leaderChange{}
@@ -72,14 +71,13 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 	return nil
 }
 
-// take returns the batches to write now. Only the open batch waits for the broker's window, because
-// the others cannot grow. A stream is exempt until it has stored a batch: a shard that is opening
-// says nothing about the broker's load. The caller holds mu.
-func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
+// take returns the batches to write now. The caller holds mu.
+func (l *lane) take(s *publishStream, kind turn, now time.Time) (items []*item) {
 	s.notBefore = lineOf(l).Extended(now)
 	s.move.blocked = false
-	for l.mayTake(now) {
-		l.paced = l.mustPace(now)
+	var total int64
+	for l.mayTake(now) && (kind != urgentTurn || l.urgent()) && (kind == ownTurn || total < writeBytes) {
+		l.paced = l.mustPace(s, now)
 		if l.paced {
 			break
 		}
@@ -87,28 +85,22 @@ func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 		if !s.reserve(size, now) {
 			break
 		}
-		counted := lineOf(l).Unwritten() == 0 && s.share != nil && s.useful.Load()
-		if l.held = counted && !s.share.Reserve(now); l.held {
-			s.unreserve(size)
-			break
-		}
-		if lineOf(l).Unwritten() == 0 {
+		open := lineOf(l).Unwritten() == 0
+		if open {
 			l.seal()
 		}
 		it, ok := lineOf(l).Take(now)
 		if !ok { // a named producer has stopped, or an old batch still awaits its response
 			s.unreserve(size)
-			if counted {
-				s.share.Cancel(now)
-			}
 			break
 		}
-		if counted {
-			s.share.Sent(it.Ticket)
+		if open && kind == waveTurn {
+			s.rider.ticket, s.rider.records = it.Ticket, it.Value.count
 		}
 		s.assign(it.Ticket, size)
 		l.pace.Sent(it.Ticket, now)
 		items, s.taken = append(items, it), it.Ticket
+		total += size
 	}
 	return items
 }
@@ -123,13 +115,14 @@ func (l *lane) nextBatch() *flight {
 
 // mustPace reports whether the next batch must wait although the line's window has space. The caller
 // holds mu.
-func (l *lane) mustPace(now time.Time) bool {
+func (l *lane) mustPace(s *publishStream, now time.Time) bool {
 	if l.p.cfg.external || lineOf(l).Outstanding() < window.Narrow {
 		return false
 	}
 	next := l.nextBatch()
-	// Large batches fill the link without a wider window. A sealed one gains nothing by waiting.
-	return next.charged > bulkBatch || (next == l.open && now.Before(l.pace.Due()))
+	// Large batches fill the link without a wider window. A sealed one gains nothing by waiting, and on a
+	// shared lane the waves are spaced instead.
+	return next.charged > bulkBatch || (next == l.open && s.shared == nil && now.Before(l.pace.Due()))
 }
 
 // mayTake fits the line's window to the next batch, and reports whether there is one that the window allows.
@@ -154,7 +147,7 @@ func (f *flight) single() bool {
 	return f.charged <= bulkBatch && (f.alone || f.charged <= cacheBatchBytes/4)
 }
 
-// encodingWait is how long the expiry timer waits for run to finish encoding.
+// encodingWait is how long the expiry timer waits for the writer to finish encoding.
 const encodingWait = time.Millisecond
 
 // expiry enforces the delivery timeout while a lane has a stream, because run may then be blocked in
@@ -213,14 +206,14 @@ func (l *lane) onExpiry() {
 		return
 	}
 	if s.taken > s.sent.Load() {
-		// Finishing a batch would recycle the builder that run is encoding.
+		// Finishing a batch would recycle the builder that is being encoded.
 		l.expiry.armed = true
 		l.expiry.timer.Reset(encodingWait)
 		return
 	}
 	l.expire(time.Now(), "")
 	l.armExpiry()
-	l.signal()
+	l.wakeRun()
 }
 
 // expire fails the batches whose deadline has passed. why optionally describes the cause. The caller

@@ -11,12 +11,10 @@ import (
 
 	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/routing"
-	"margay.dev/client/internal/window"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
-	"margay.dev/wire/wait"
 )
 
 const (
@@ -25,32 +23,35 @@ const (
 	maxResponseWait = 30 * time.Second
 	// responseMargin is how long after that timeout the lane is replaced if no response has arrived.
 	responseMargin = 5 * time.Second
-	// joinBelow is the largest batch that is copied into a combined write. Larger ones are written
-	// in place.
+	// joinBelow is the largest batch that is copied into a combined write on a shard's own lane. Larger
+	// ones are written in place.
 	joinBelow = 16 << 10
 )
 
-// publishStream is a lane's current connection. lane.run writes it, and its own goroutine or that of
-// its [sharedLane] reads it. A nil stream never fails.
+// publishStream is a lane's current connection. lane.run writes it and its own goroutine reads it,
+// unless the goroutines of a [sharedLane] do both. A nil stream never fails.
 type publishStream struct {
 	*leaderLane
 	l      *lane
-	shared *sharedLane   // nil if the shard has a lane of its own
-	share  *window.Share // nil if the log has one shard
+	shared *sharedLane // nil if the shard has a lane of its own
+	rider  rider
 	opened time.Time
 	down   chan struct{}
 	once   sync.Once
 	err    error
 	wg     sync.WaitGroup
+	// writing is held by a shared lane's sender from taking batches until it has copied their frames. run
+	// holds it to finish batches or end the stream, which would recycle or renumber them meanwhile.
+	writing sync.Mutex
 	// useful is set once a batch has been stored over this stream.
 	useful atomic.Bool
 	// sent is the ticket of the last batch passed to the transport. No later batch can have a
 	// response.
 	sent atomic.Uint64
-	// taken is the ticket of the last batch that run has taken. Those after sent are being encoded.
+	// taken is the ticket of the last batch that the writer has taken. Those after sent are being encoded.
 	// lane.mu guards it.
 	taken uint64
-	// notBefore is the earliest deadline of those batches, given the lane's progress. run owns it.
+	// notBefore is the earliest deadline of those batches, given the lane's progress. The writer owns it.
 	notBefore time.Time
 	// retiring is set once the only response still expected is the one to ProducerClose.
 	retiring atomic.Bool
@@ -68,8 +69,8 @@ type publishStream struct {
 func openPublishStream(ctx context.Context, l *lane, target *routing.Target) (*publishStream, error) {
 	s := &publishStream{l: l, down: make(chan struct{})}
 	ctx = session.OnLaneLimit(ctx, l.atLaneLimit)
-	open, sharded := openFunc(openSolo), len(l.r.lanes) > 1
-	if sharded && l.solo.Load() <= 0 {
+	open := openFunc(openSolo)
+	if len(l.r.lanes) > 1 && l.solo.Load() <= 0 {
 		open = s.openShared
 	}
 	var err error
@@ -77,9 +78,6 @@ func openPublishStream(ctx context.Context, l *lane, target *routing.Target) (*p
 		return nil, err
 	}
 	s.opened = time.Now()
-	if sharded {
-		s.share = l.r.brokers.acquire(s.conn).window.Join(func() { wait.Signal(l.wake) })
-	}
 	if s.shared == nil {
 		s.wg.Go(s.read)
 	}
@@ -120,15 +118,13 @@ func (s *publishStream) close() {
 		return
 	}
 	s.fail(errLaneEnded)
+	s.writing.Lock() // waits for the sender's turn; its later ones find the stream failed
+	defer s.writing.Unlock()
 	s.leaderLane.close()
 	s.wg.Wait()
 	s.l.mu.Lock()
+	defer s.l.mu.Unlock()
 	s.releaseAll()
-	s.l.mu.Unlock()
-	if s.share != nil {
-		s.share.Leave(time.Now())
-		s.l.r.brokers.release(s.conn)
-	}
 }
 
 // correlate returns the correlation id for the request with the ticket.
@@ -139,31 +135,49 @@ func (s *publishStream) correlate(ticket uint64) uint64 {
 	return ticket
 }
 
-// send writes whole frames.
+// send writes whole frames. On a shared lane they pass its sender, so they must not contain a batch.
 func (s *publishStream) send(parts ...[]byte) error {
 	s.conn.Asked()
 	if s.shared != nil {
-		return s.shared.send(s, parts...)
+		return s.shared.lane.Send(parts...)
 	}
 	return s.lane.Write(parts...)
 }
 
-// write encodes and sends batches, combining small ones into one write.
-func (l *lane) write(s *publishStream, items []*item) error {
-	s.batches = s.batches[:0]
+// writeOwn sends batches on the shard's own lane.
+func (l *lane) writeOwn(s *publishStream, items []*item) (err error) {
+	s.countSolo(len(items))
+	if s.buf, err = l.write(s, items, s.buf[:0]); err != nil || len(s.buf) == 0 {
+		return err
+	}
+	return s.send(s.buf)
+}
+
+func (l *lane) encode(items []*item) error {
 	for _, it := range items {
 		if err := it.Value.encode(it, l.r.builders, l.p.cfg.compression); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// write encodes batches and appends their frames to buf, which the caller must send. On the shard's own lane,
+// it sends a large batch itself, together with the frames before it.
+func (l *lane) write(s *publishStream, items []*item, buf []byte) ([]byte, error) {
+	if err := l.encode(items); err != nil {
+		return buf, err
+	}
+	s.batches = s.batches[:0]
+	for _, it := range items {
 		b, err := it.Value.batchToSend()
 		if err != nil {
-			return fmt.Errorf("shorten the deadlines of a batch: %w", err)
+			return buf, fmt.Errorf("shorten the deadlines of a batch: %w", err)
 		}
 		s.batches = append(s.batches, b)
 	}
 	// From here on a response may finish a batch and recycle its buffers.
 	s.sent.Store(items[len(items)-1].Ticket)
-	s.buf = s.buf[:0]
 	now := time.Now()
 	for i, it := range items {
 		head := wire.Publish{
@@ -176,22 +190,18 @@ func (l *lane) write(s *publishStream, items []*item) error {
 		if marker := it.Value.external.marker; marker != 0 {
 			head.Previous = marker
 		}
-		s.buf = it.Value.appendHead(s.buf, &head, s.correlate(it.Ticket))
-		s.choosePath(len(head.Batch))
-		if len(head.Batch) <= joinBelow {
-			s.buf = append(s.buf, head.Batch...)
+		buf = it.Value.appendHead(buf, &head, s.correlate(it.Ticket))
+		if len(head.Batch) <= joinBelow || s.shared != nil {
+			buf = append(buf, head.Batch...)
 			continue
 		}
-		if err := s.send(s.buf, head.Batch); err != nil {
-			return err
+		if err := s.send(buf, head.Batch); err != nil {
+			return buf, err
 		}
-		s.buf = s.buf[:0]
+		buf = buf[:0]
 	}
 	clear(s.batches)
-	if len(s.buf) == 0 {
-		return nil
-	}
-	return s.send(s.buf)
+	return buf, nil
 }
 
 // appendHead appends the flight's frame up to its batch.
@@ -228,7 +238,6 @@ func (s *publishStream) read() {
 // the lane's mu.
 func (s *publishStream) noteResponse(ticket uint64, err *Error, now time.Time) {
 	s.release(ticket)
-	s.share.Answered(ticket, err == nil, now)
 	switch {
 	case err == nil:
 		s.l.pace.Stored(ticket, now)
@@ -242,9 +251,16 @@ func (s *publishStream) noteResponse(ticket uint64, err *Error, now time.Time) {
 	}
 }
 
-// wakeIfReady wakes run after a response if there is more to write. The caller holds mu.
+// wakeIfReady tells the writer after a response if there is more to write. The caller holds mu.
 func (l *lane) wakeIfReady() {
-	if !l.awake && (l.ended || (l.open != nil && !l.held) || l.health.stream.draining() || lineOf(l).Unwritten() > 0) {
-		l.signal()
+	more := l.open != nil || lineOf(l).Unwritten() > 0
+	switch s := l.sharedStream(); {
+	case l.awake:
+	case l.ended, l.health.stream.draining(), more && s == nil:
+		l.wakeRun()
+	case more:
+		now := time.Now()
+		l.offer(s, now)
+		l.wakeRunForLine(now) // a refusal may have begun a pause
 	}
 }

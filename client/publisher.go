@@ -39,6 +39,7 @@ type Publisher struct {
 	failedRecords atomic.Int64
 	// namedErr is the error that stopped a named publisher.
 	namedErr atomic.Pointer[Error]
+	monitors monitors
 	gate     chan struct{} // serializes lookups
 	mu       sync.Mutex
 	closed   bool
@@ -237,6 +238,9 @@ func (p *Publisher) Flush(ctx context.Context) error {
 	p.failedRecords.Store(0)
 	if f := p.failed.Swap(nil); f != nil && !f.heard.Load() {
 		first = f.failure()
+	}
+	for _, f := range pending {
+		f.lane.Load().hurry(f)
 	}
 	for _, f := range pending {
 		_, err := f.wait(ctx, 0)

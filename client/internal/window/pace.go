@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package window limits the batches that a publisher has in flight to one shard.
 package window
 
 import (
@@ -17,9 +18,11 @@ const (
 	Wide = 64
 	// Singles is that number for small batches that cannot grow, such as a record with a dedup id. It has the
 	// same bound as Wide, and the line never has a longer span of sequences in flight.
+	//
+	// Delete it, with [Pace.SinglesLimit], when format version 9 ends. From version 10, such records share a batch.
 	Singles = 240
-	// batchesPerTrip spaces the batches beyond Narrow. A record waits 1/32 of a round trip on average.
-	batchesPerTrip = 16
+	// BatchesPerTrip spaces the batches beyond Narrow. A record waits 1/32 of a round trip on average.
+	BatchesPerTrip = 16
 	// pacePeriod is how long a latency counts, up to twice, so that a path that gets longer is noticed.
 	pacePeriod = 250 * time.Millisecond
 )
@@ -33,10 +36,26 @@ type Pace struct {
 	timedAt  time.Time
 
 	streak int // batches that have ended since one had to be sent again, up to Singles
+	least  Least
+}
 
+// Least is the least of the recent latencies. The zero value is ready.
+type Least struct {
 	period          time.Time     // when the current period began
 	least, previous time.Duration // least latencies of this period and of the one before
 }
+
+// Note adds a latency.
+func (l *Least) Note(latency time.Duration, now time.Time) {
+	if now.Sub(l.period) >= pacePeriod {
+		l.period, l.previous, l.least = now, l.least, latency
+	}
+	l.least = min(l.least, latency)
+}
+
+// Latency returns the least latency. It is zero during the first period, whose batches may have waited for
+// their shard to open.
+func (l *Least) Latency() time.Duration { return min(l.least, l.previous) }
 
 // Sent notes that a batch has been sent. Tickets increase from 1.
 func (p *Pace) Sent(ticket uint64, now time.Time) {
@@ -53,14 +72,9 @@ func (p *Pace) Stored(ticket uint64, now time.Time) {
 	if ticket >= timed { // if it is greater, the timed batch was refused or lost
 		p.timed = 0
 	}
-	if ticket != timed {
-		return
+	if ticket == timed {
+		p.least.Note(now.Sub(p.timedAt), now)
 	}
-	latency := now.Sub(p.timedAt)
-	if now.Sub(p.period) >= pacePeriod {
-		p.period, p.previous, p.least = now, p.least, latency
-	}
-	p.least = min(p.least, latency)
 }
 
 // Ended notes a response that lets the batch's successors be stored.
@@ -73,16 +87,13 @@ func (p *Pace) Broke() { p.streak = 0 }
 // that has ended, so a refusal wastes no more batches than have ended since the one before.
 func (p *Pace) SinglesLimit() int { return max(p.Limit(), p.streak) }
 
-// latency is zero during the first period, whose batches may have waited for their shard to open.
-func (p *Pace) latency() time.Duration { return min(p.least, p.previous) }
-
 // Limit returns the number of batches that may be in flight.
 func (p *Pace) Limit() int {
-	if p.latency() < session.FarRoundTrip {
+	if p.least.Latency() < session.FarRoundTrip {
 		return Narrow
 	}
 	return Wide
 }
 
 // Due returns when a batch that can still grow may be sent, if [Narrow] or more are in flight.
-func (p *Pace) Due() time.Time { return p.lastSent.Add(p.latency() / batchesPerTrip) }
+func (p *Pace) Due() time.Time { return p.lastSent.Add(p.least.Latency() / BatchesPerTrip) }

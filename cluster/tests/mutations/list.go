@@ -81,5 +81,5 @@ func mutations() []mutation {
 	all = append(all, startRules()...)
 	all = append(all, throttleRules()...)
 	all = append(all, storedShardRules()...)
-	return slices.Concat(all, sharingRules(), readOnlyRules(), spaceRules(), switchRules(), standbyDeletionRules(), copyFlushRules(), copyDeletionRules(), schemaRegistryRules(), kafkaLoginRules(), claimRules(), queueModelRules())
+	return slices.Concat(all, sharingRules(), waveRules(), readOnlyRules(), spaceRules(), switchRules(), standbyDeletionRules(), copyFlushRules(), copyDeletionRules(), schemaRegistryRules(), kafkaLoginRules(), claimRules(), queueModelRules())
 }

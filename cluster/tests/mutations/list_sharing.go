@@ -27,8 +27,8 @@ func sharingRules() []mutation {
 			name: "evacuate-before-following-widely",
 			why:  "If both followed brokers are dead, a push without a key would wait seconds for a route.",
 			file: "client/publish_failover.go",
-			old:  "	if waited && m.p.c.router.Clustered() {",
-			new:  "	if stalled >= shardPatience && m.p.c.router.Clustered() {",
+			old:  "	if f.waited && m.p.c.router.Clustered() {",
+			new:  "	if f.stalled >= shardPatience && m.p.c.router.Clustered() {",
 
 			caught: by("cluster/tests/bubble", "TestWithheldBatchAddsTheThirdFollower"),
 		},
