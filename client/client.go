@@ -252,7 +252,7 @@ func (c *Client) dialAddress(ctx context.Context, address string, options link.D
 	}
 	cfg := session.Config{
 		KeepAlive: keepAlive, Idle: maxIdle, ConnWindow: connWindow, MaxConnWindow: connWindow, Logger: c.cfg.logger,
-		LaneWindow:       1 << 20,
+		LaneWindow: 1 << 20, Queued: options.Queued,
 		HandshakeTimeout: options.Timeout, ConnectTimeout: options.Timeout / 2, // as for silence over QUIC
 	}
 	if overTLS {

@@ -4,6 +4,7 @@ package link
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,8 @@ import (
 type DialOptions struct {
 	// Timeout is [session.Config.HandshakeTimeout].
 	Timeout time.Duration
+	// Queued is [session.Config.Queued].
+	Queued func()
 }
 
 // dialFunc opens a transport connection.
@@ -161,12 +164,31 @@ func (l *Link) keepSpare(conn *Conn) {
 	}
 }
 
-// dialTransport opens the transport connection for a dial.
+// dialTransport opens the transport connection for a dial. Its timeout begins again whenever the broker confirms
+// that the dial is in its queue.
 func (l *Link) dialTransport(ctx context.Context, address string) (session.Conn, error) {
-	options := DialOptions{Timeout: l.cfg.Pacer.Waits(address).Timeout()}
-	ctx, cancel := context.WithTimeout(ctx, options.Timeout)
-	defer cancel()
-	return l.cfg.Dial(ctx, address, options)
+	timeout := l.cfg.Pacer.Waits(address).Timeout()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	expiry := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
+	defer expiry.Stop()
+	var queued atomic.Bool
+	began := time.Now()
+	conn, err := l.cfg.Dial(ctx, address, DialOptions{Timeout: timeout, Queued: func() {
+		if !queued.Swap(true) {
+			l.cfg.Pacer.queued.Add(1)
+		}
+		if time.Since(began) < maxQueued {
+			expiry.Reset(timeout)
+		}
+	}})
+	if queued.Swap(true) {
+		l.cfg.Pacer.queued.Add(-1)
+	}
+	if errors.Is(err, context.Canceled) && errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
+		return nil, code.New(code.Unavailable, "dial %s: %w", address, context.DeadlineExceeded)
+	}
+	return conn, err
 }
 
 // dialAhead dials the address now, while a new client obtains its token. The returned function yields that

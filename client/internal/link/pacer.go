@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/client/internal/backoff"
@@ -22,6 +23,7 @@ import (
 type Pacer struct {
 	dialTimeout time.Duration
 	rng         *backoff.Rand
+	queued      atomic.Int32 // dials that a broker has put in its queue
 
 	mu     sync.Mutex
 	paths  map[string]*path // by address
@@ -58,6 +60,9 @@ func (p *Pacer) Waits(address string) Waits {
 	defer p.mu.Unlock()
 	return p.waitsOf(p.paths[address])
 }
+
+// Queued reports whether a dial waits in the queue of a broker. That broker is alive, and has a crowd to admit.
+func (p *Pacer) Queued() bool { return p.queued.Load() > 0 }
 
 // waitsOf accepts nil for an address that was never dialed. The caller holds mu.
 func (p *Pacer) waitsOf(at *path) Waits {

@@ -34,7 +34,8 @@ import (
 //
 // A handshake ends at half of its timeout if the broker is silent: no address for its name, no TCP
 // connection, or no QUIC packet. Retransmissions back off, so a new dial finds a broker sooner. A busy
-// broker spends nothing on a handshake until it responds.
+// broker spends nothing on a handshake until it responds. Over QUIC it confirms that the dial is in its
+// queue, and the timeout then begins again.
 //
 // [Waits.Far] is the only test of distance. It selects the shortcuts that save round trips at the
 // price of more connections or batches.
@@ -47,6 +48,8 @@ const (
 	// DefaultTimeout is the default dial timeout. Within its half, QUIC resends at most 1.6 s apart. With a
 	// longer one, clients would be slow to notice that a broker is back or has become free.
 	DefaultTimeout = 8 * time.Second
+	// maxQueued is how long a broker's confirmations can extend a dial. They are not authenticated.
+	maxQueued = time.Minute
 )
 
 // Waits says how long to wait for one address. It is a snapshot; see [Pacer.Waits].

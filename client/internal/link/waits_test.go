@@ -120,3 +120,34 @@ func TestPausesGrowOnlyForABusyBroker(t *testing.T) {
 		})
 	}
 }
+
+func TestDialLastsWhileTheBrokerConfirmsItsWait(t *testing.T) {
+	for name, tc := range map[string]struct{ confirmsFor, want time.Duration }{
+		"silent":       {0, DefaultTimeout},
+		"falls silent": {20 * time.Second, 20*time.Second + DefaultTimeout},
+		"never admits": {time.Hour, maxQueued + DefaultTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, _ := failingLink(t, DefaultTimeout, nil)
+				began := time.Now()
+				l.cfg.Dial = func(ctx context.Context, _ string, options DialOptions) (session.Conn, error) {
+					for wait.Sleep(ctx, time.Second) && time.Since(began) <= tc.confirmsFor {
+						if options.Queued(); !l.cfg.Pacer.Queued() {
+							t.Error("the pacer does not report the wait")
+						}
+					}
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+				_, err := l.dialTransport(t.Context(), "a")
+				if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took > tc.want || took < tc.want-time.Second {
+					t.Errorf("the dial ended after %v with %v, want a timeout after %v", took, err, tc.want)
+				}
+				if l.cfg.Pacer.Queued() {
+					t.Error("the pacer still reports the wait")
+				}
+			})
+		})
+	}
+}
