@@ -923,6 +923,7 @@ CURSOR = [("name", "name"), ("shard", "I"), ("offset", "Q"), ("generation", "Q")
 CONNECTION = [("id", "name"), ("tenant", "text"), ("subject", "text"), ("remote", "text"), ("client", "text")]
 CONNECTION += [("connected", "q"), ("subscriptions", "I"), ("published_bytes", "Q")]
 CONDITION = [("record", "I"), ("version", "Q")]
+LOSER = [("record", "B"), ("fate", 5), ("value", "Q"), ("generation", "Q"), ("append_time", "q")]
 DERIVE = [("record", "I"), ("op", 3)]
 SHARD_AS_OF = [("shard", "I"), ("generation", "Q"), ("as_of", "Q")]
 TOKEN = [("group_id", "id"), ("shard", "I"), ("resets", "I"), ("generation", "Q")]
@@ -962,7 +963,7 @@ FRAMES = {
     13: ("offsets_ok", [("shard", "I"), ("generation", "Q"), ("earliest", "Q"), ("latest", "Q"), ("append_time", "q")]),
     20: (
         "publish",
-        [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 7), ("timeout_ms", "I")]
+        [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 15), ("timeout_ms", "I")]
         + [("conditions", CONDITION, 1), ("generations", "generations", 4), ("derives", DERIVE, 2)]
         + [("family", "Q", 8), ("epoch", "H", 8), ("connection", "Q", 16)]
         + [("external", "external", 32), ("probe", "I", 64), ("attempt", "I", 128), ("batch", "rest")],
@@ -970,7 +971,7 @@ FRAMES = {
     21: (
         "published",
         [("base_offset", "Q"), ("generation", "Q"), ("append_time", "q"), ("count", "I"), ("replicas", "B"), ("reached", 7)]
-        + [("sums", "sums", 1), ("earliest", "Q", 2)],
+        + [("sums", "sums", 1), ("earliest", "Q", 2), ("losers", LOSER, 4), ("refusal", "rest", 8)],
     ),
     30: (
         "subscribe",
@@ -1347,8 +1348,15 @@ def read_body(name, flags, raw):
     if name == "call_outcome" and out["state"] == 8:
         out["error_type"] = read_error_type(c)
     c.end()
-    if name in ("publish", "call") and out["ack"] & 4:
-        out |= {"ack": out["ack"] & 3, "passable": True}
+    if name in ("publish", "call"):
+        out |= {key: True for key, bit in (("passable", 4), ("independent", 8)) if out["ack"] & bit}
+        out["ack"] &= 3
+    if "losers" in out:
+        indexes = [x["record"] for x in out["losers"]]
+        need(indexes and indexes == sorted(set(indexes)) and all(x["fate"] for x in out["losers"]), "value")
+    if name == "published" and "refusal" in out:
+        need("losers" in out and not out["count"], "value")
+        out["refusal"] = read_body("error", 0, bytes.fromhex(out["refusal"]))
     if name == "hello":
         need(out["version_min"] <= out["version_max"], "value")
     elif name == "hello_ok":

@@ -166,7 +166,7 @@ func testDedupIDsAreScopedToAShard(t *testing.T) {
 	ctx := within(t)
 	shards := map[uint32]bool{}
 	for i := range 50 {
-		a, err := p.Publish(ctx, client.Record{Key: fmt.Appendf(nil, "k%d", i), DedupID: "same"})
+		a, err := p.Publish(ctx, client.Record{Key: []byte("k"), ShardKey: fmt.Append(nil, i), DedupID: "same"})
 		if err != nil {
 			t.Fatal(err)
 		}

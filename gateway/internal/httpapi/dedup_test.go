@@ -54,7 +54,11 @@ func testFullDedupTableRefusesByName(t *testing.T) {
 	f.operator().want(201, "POST /queues", `{"name":"ids","dedup_window":"24h","max_dedup_ids":3}`, "Content-Type", jsonType)
 	f.operator().want(422, "POST /queues", `{"name":"ids2","max_dedup_ids":8000001}`, "Content-Type", jsonType)
 	const push = "POST /queues/ids/messages"
-	f.want(409, push, strings.Repeat(`{"value":"v"}`+"\n", 4), "Content-Type", ndjsonType, "Idempotency-Key", "batch")
+	const line = `{"value":"v"}` + "\n"
+	f.operator().want(201, "POST /queues", `{"name":"partly","dedup_window":"24h","max_dedup_ids":3}`, "Content-Type", jsonType)
+	// An empty table takes one whole batch, of up to 256 ids.
+	f.want(409, "POST /queues/partly/messages", strings.Repeat(line, 257), "Content-Type", ndjsonType, "Idempotency-Key", "batch")
+	f.want(200, push, strings.Repeat(line, 3), "Content-Type", ndjsonType, "Idempotency-Key", "batch")
 	r := f.want(429, push, "v", "Idempotency-Key", "a")
 	if !strings.Contains(r.body, `"class":"fatal"`) || !strings.Contains(r.body, "max_dedup_ids") {
 		t.Errorf("the refusal: %s", r.body)
