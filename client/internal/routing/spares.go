@@ -30,6 +30,7 @@ const (
 //     that. A crowd thus finishes its first handshakes before it adds more. If that broker falls silent, rule 2
 //     applies again.
 //  4. No dial is cancelled because another has succeeded. Its broker may have done the work already.
+//  5. While a broker has a dial of the client in its queue, followers and detours wait. That broker is not silent.
 //
 // Router.mu guards it.
 type spares struct {
@@ -58,6 +59,8 @@ func (r *Router) pauseBefore(address string) time.Duration {
 	responding, dialing := r.countBrokers()
 	wantsThird := r.reads.Load() || time.Since(r.spares.signAt) < freshSign
 	switch {
+	case r.cfg.Pacer.Queued(): // the end of that dial wakes the followers
+		return untilChange
 	case responding > 0 && responding+dialing >= minFollowers && !wantsThird:
 		return untilChange
 	case responding > 0:

@@ -34,8 +34,6 @@ func mayDiffer(typeName, field string) bool {
 		return true // it keeps rows that are no longer needed
 	case "shard.verdicts.order", "shard.verdict.replaced":
 		return true // they keep rows that a later attempt has replaced; the latest ones are compared
-	case "shard.dedups.peak":
-		return true // it only decides when memory is freed
 	case "shard.dedupText.withKey":
 		return true // version 9 stores no key with an id, so a row from a note may match any key after a rise
 	case "group.router.changes":
@@ -104,6 +102,9 @@ func (c comparison) structs(a, b reflect.Value) string {
 	if a.Type().String() == "group.spanList" { // so does the division into pages
 		return c.lists(spansOf(a), spansOf(b))
 	}
+	if strings.HasPrefix(a.Type().String(), "shard.pagedList[") { // its first page may begin with removed elements
+		return c.lists(spansOf(a)[a.FieldByName("head").Int():], spansOf(b)[b.FieldByName("head").Int():])
+	}
 	for i := range a.NumField() {
 		name := a.Type().Field(i).Name
 		if mayDiffer(a.Type().String(), name) || (name == "position" && samePosition(a, b)) {
@@ -116,7 +117,7 @@ func (c comparison) structs(a, b reflect.Value) string {
 	return ""
 }
 
-// spansOf returns the spans in all pages of a group.spanList.
+// spansOf returns the elements in all pages of a group.spanList or a shard.pagedList.
 func spansOf(list reflect.Value) (spans []reflect.Value) {
 	for _, page := range list.FieldByName("pages").Seq2() {
 		for _, span := range page.Seq2() {
