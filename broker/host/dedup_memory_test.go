@@ -18,7 +18,7 @@ import (
 
 func TestBusyShardsLeaveMemoryForTheDedupIDsOfOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const budget, idBytes = 1 << 20, 250
+		const budget, idBytes = 1 << 20, 48
 		l := hosttest.Log(func(l *control.Log) { l.Shards = 5 })
 		r := hosttest.Start(t, memfs.New(nil), hosttest.NewPlane(l), func(c *host.Config) { c.KeyBytes = 2 * budget })
 		answers, sent := hosttest.NewAnswers(), uint64(0)

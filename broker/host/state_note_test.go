@@ -154,7 +154,7 @@ func TestNoteWaitsForMemory(t *testing.T) {
 			var refusals atomic.Int64
 			fs, l := memfs.New(nil), hosttest.Log(nil)
 			r := hosttest.Start(t, fs, hosttest.NewPlane(l), func(c *host.Config) {
-				c.NoteBytes = 64 << 10
+				c.NoteBytes = 512 << 10
 				c.MemoryFits = func(bytes int64) bool {
 					if freed.Load() || fits(bytes) {
 						return true
@@ -168,7 +168,7 @@ func TestNoteWaitsForMemory(t *testing.T) {
 				return err == nil
 			}
 			answers := hosttest.NewAnswers()
-			for i := range uint64(256) {
+			for i := range uint64(2048) {
 				id := batch.Header{Key: batch.DedupHeader, Value: hosttest.Value(i)}
 				rec := batch.Record{Value: make([]byte, 256), Timestamp: 1, Headers: []batch.Header{id}}
 				if _, err := hosttest.Ask(t, r.Shard(l.ID, 0), answers, hosttest.RequestOf(t, answers, i+1, rec)); err != nil {
