@@ -32,11 +32,19 @@ const (
 // result is one cell.
 type result struct {
 	clients, back int
+	retried       int // clients that are back, but whose first publish failed
 	// paced is the time that the clients need 20 at a time, and herd the time that they add to a restart.
 	paced, herd time.Duration
 }
 
 func (r result) String() string {
+	if r.retried > 0 {
+		return fmt.Sprintf("%s; %s publishes failed at first", r.times(), load.Thousands(int64(r.retried)))
+	}
+	return r.times()
+}
+
+func (r result) times() string {
 	if r.back < r.clients {
 		return fmt.Sprintf("%s back after %.1f s, of %.1f s", load.Thousands(int64(r.back)), r.herd.Seconds(), r.paced.Seconds())
 	}
@@ -139,7 +147,7 @@ func (o *options) herdRestart(ctx context.Context, s servers.System, each int, i
 	if err != nil {
 		return r, err
 	}
-	r.back = returned.Done
+	r.back, r.retried = returned.Done, returned.Retried
 	r.herd = returned.Last.Sub(began) - idle
 	if r.back < r.clients {
 		r.herd = limit

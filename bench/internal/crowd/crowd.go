@@ -43,9 +43,10 @@ type Order struct {
 
 // Result is the outcome of an [Order].
 type Result struct {
-	Done  int       // clients whose record was acknowledged
-	Last  time.Time // when the last of them was
-	Error string    // error of one client that failed
+	Done    int       // clients whose record was acknowledged
+	Last    time.Time // when the last of them was
+	Retried int       // those of them that had to repeat a call, because it had failed
+	Error   string    // error of one client that failed
 }
 
 // Serve carries out orders until in ends.
@@ -82,6 +83,7 @@ func (o Order) run(ctx context.Context, clients []Publish, connect Connect) (r R
 	for i := range clients {
 		all.Go(func() error {
 			err := try(i)
+			retried := err != nil
 			for err != nil && wait.Sleep(ctx, retryPause) {
 				err = try(i)
 			}
@@ -91,6 +93,9 @@ func (o Order) run(ctx context.Context, clients []Publish, connect Connect) (r R
 			mu.Lock()
 			defer mu.Unlock()
 			r.Done++
+			if retried {
+				r.Retried++
+			}
 			r.Last = time.Now()
 			return nil
 		})

@@ -86,6 +86,7 @@ func (c Processes) Result() (sum Result, _ error) {
 			return sum, fmt.Errorf("read the clients' result: %w", err)
 		}
 		sum.Done += r.Done
+		sum.Retried += r.Retried
 		if r.Last.After(sum.Last) {
 			sum.Last = r.Last
 		}
