@@ -126,7 +126,7 @@ func clientRules() []mutation {
 		{
 			name: "retry-without-end",
 			why:  "R5: a publish fails when its delivery timeout passes.",
-			file: "client/publish_lane.go",
+			file: "client/publish_add.go",
 			old:  "		deadline: now.Add(l.p.cfg.deliveryTimeout),\n",
 			new:  "		deadline: now.Add(10 * l.p.cfg.deliveryTimeout),\n",
 
