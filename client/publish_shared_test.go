@@ -145,8 +145,9 @@ func TestRefusedRecordLeavesItsSharedBatch(t *testing.T) {
 		return conflicts(p)
 	})
 	denied := keyed("denied").With(client.IfAbsent())
-	futures := s.add(denied, withID("old"), keyed("a"), denied, stale(), withID("b"))
-	s.wantResults(futures, "permission_denied", "duplicate of 0", "at 1", "permission_denied", "version 12 of record 0", "at 2")
+	futures := s.add(denied, withID("old"), keyed("a"), denied, stale(), withID("b"), keyed("c"), keyed("d"))
+	s.wantResults(futures, "permission_denied", "duplicate of 0", "at 1", "permission_denied", "version 12 of record 0",
+		"at 2", "at 3", "at 4")
 }
 
 func TestFullTableOfIDsFailsOnlyNewIDs(t *testing.T) {

@@ -37,7 +37,7 @@ func (w *carefulWrites) send(n int) {
 		case 0:
 			rec = client.Record{Key: []byte("held")}.With(client.IfAbsent())
 		case 1:
-			rec.DedupID = "known"
+			rec = client.Record{Key: []byte("held"), DedupID: "known"}
 		}
 		w.futures = append(w.futures, w.p.PublishAsync(w.t.Context(), rec))
 	}
