@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/node"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
@@ -117,7 +118,9 @@ func TestLockIsKeptWhileItsClientWaitsForAnotherKey(t *testing.T) {
 func TestLockRenewalPassesItsClientsConflicts(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		const ttl = 2 * time.Second
-		n := startLockNode(t, b)
+		// Each put is then a batch of its own, so that a few thousand of them outlast the TTL.
+		n := b.Start(func(cfg *node.Config) { cfg.MaxFormat = control.FormatMinimum })
+		createLockCache(t, n)
 		b.Network.SetWeather(Weather{Delay: 100 * time.Millisecond})
 		holder := newContender(t, n).contend(client.LockTTL(ttl)).awaitStart()
 		var last client.Future
