@@ -137,5 +137,8 @@ func (b *Builder) Winners(from Batch, fates Fates) (Batch, error) {
 			return nil, err
 		}
 	}
+	if b.dedup && !from.HasIDs() { // no check has read the compressed headers, so no leader has decided that id
+		return nil, fmt.Errorf("remove records from a compressed batch: %w", ErrDedup)
+	}
 	return b.Build(from.ProducerID(), from.ProducerSequence(), Compression(from.Attributes()&compressionMask))
 }

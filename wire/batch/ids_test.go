@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/internal/compress"
 )
 
 // independentRecords returns records of which some have an id, and fates with a winner and a loser.
@@ -112,6 +113,24 @@ func TestWinnersNeedAWinnerAndALoser(t *testing.T) {
 		if _, err := batch.NewBuilder(batch.Limits{}).Winners(sent, batch.PackFates(fates)); !errors.Is(err, batch.ErrFates) {
 			t.Errorf("fates %v: got %v, want ErrFates", fates, err)
 		}
+	}
+}
+
+func TestWinnersRefuseAnIDThatCompressionHid(t *testing.T) {
+	const posSize, posAttributes = 52, 58
+	plain := shareIDs(t, withID("a", nil, 1), batch.Record{Value: make([]byte, 1000)})
+	head := plain.Size() - plain.PlainSize()
+	body, _ := compress.Zstd(nil, plain[head:])
+	hiding := slices.Concat(plain[:head], body)
+	binary.LittleEndian.PutUint32(hiding[posSize:], uint32(len(hiding)))
+	binary.LittleEndian.PutUint16(hiding[posAttributes:], uint16(batch.Zstd))
+	sent, err := batch.CheckProduced(reseal(hiding, false), batch.Limits{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	fates := batch.PackFates([]batch.Fate{batch.FateStored, batch.FateConflict})
+	if _, err := batch.NewBuilder(batch.Limits{}).Winners(sent, fates); !errors.Is(err, batch.ErrDedup) {
+		t.Errorf("got %v, want ErrDedup", err)
 	}
 }
 
