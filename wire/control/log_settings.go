@@ -120,8 +120,10 @@ func LogSettings() []LogSetting {
 			Help:    "how long a --dedup-id is remembered after its first use",
 		},
 		{
-			Name: "max_dedup_ids", Type: SettingNumber, Max: MaxMaxDedupIDs, Implied: DefaultMaxDedupIDs,
-			Help: "refuse new dedup ids beyond this many in a shard, each of which takes about 50 bytes of memory; 0 means the default",
+			Name: "max_dedup_ids", Type: SettingNumber, Max: MaxMaxDedupIDs,
+			// It has no implied value, because the default depends on the format version.
+			DefaultRule: "2000000, or 600000 below format version 10",
+			Help:        "refuse new dedup ids beyond this many in a shard, each of which takes about 50 bytes of memory; 0 means the default",
 		},
 		{
 			Name: "max_age", Type: SettingDuration, Min: int64(MinMaxAge), Zero: noLimit,

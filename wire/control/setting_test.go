@@ -156,8 +156,9 @@ func TestDifferencesCompareTheEffectOfGivenSettings(t *testing.T) {
 	spec := LogSpec{Name: "x", KafkaConfigs: new("cleanup.policy=compact"), MaxCompactionLag: new(Duration(time.Hour))}
 	l, _ := spec.Log(PresetCache, "t", "n")
 	l.TTL = time.Minute // the spec omits it
-	spec.MaxDedupIDs, spec.MaxKeys = new(int64(DefaultMaxDedupIDs)), new(int64(5))
-	want := []Difference{{"max_keys", "10000000", "5"}}
+	spec.Partitioner, spec.MaxKeys = new(PartitionerXXH64), new(int64(5))
+	spec.MaxDedupIDs = new(int64(DefaultMaxDedupIDs)) // below format version 10, it raises the limit
+	want := []Difference{{"max_keys", "10000000", "5"}, {"max_dedup_ids", "0", "2000000"}}
 	if got := spec.Differences(PresetCache, new(NewLogDocument(&l))); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

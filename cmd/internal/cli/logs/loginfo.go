@@ -191,6 +191,9 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 		dedup += ", at most " + strconv.FormatInt(d.MaxDedupIDs, 10) + " in a shard"
 	}
 	dedup += "; a shard sustains " + dedupRate(d)
+	if d.MaxDedupIDs == 0 {
+		dedup += " from format version 10"
+	}
 	rows = append(rows,
 		[]string{"dedup ids", dedup},
 		[]string{"segments", segment},
