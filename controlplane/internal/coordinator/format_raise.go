@@ -17,7 +17,7 @@ import (
 // below [control.DefaultTimeout], so that the operator learns which process is at fault.
 const formatWait = 3 * time.Second
 
-// RaiseFormat permanently raises the format version, and waits until the catalog has it. If the cluster
+// RaiseFormat permanently raises the format version, and waits until every broker uses it. If the cluster
 // already has that version or a higher one, it changes nothing, and returns the cluster's.
 //
 // If a process, a client or a standby lacks the version, a process has max_format set, or a standby is silent,
@@ -35,6 +35,9 @@ func (c *Coordinator) RaiseFormat(ctx context.Context, version control.Format) (
 	if err == nil && have < version {
 		err = c.awaitRise(ctx, version)
 	}
+	if err == nil && version > control.FormatMinimum { // also for a repeated call, which may follow that error
+		err = c.awaitUse(ctx, version)
+	}
 	if err != nil {
 		return control.StatusFormat{}, err
 	}
@@ -49,9 +52,6 @@ func (c *Coordinator) awaitRise(ctx context.Context, version control.Format) err
 		err := c.commitFormat(ctx, func(tx *store.Tx) (formatStep, error) { return c.firstStep(tx, version, clients) })
 		if err == nil {
 			err = c.checkRisen(version)
-		}
-		if err == nil {
-			c.awaitHeadApplied(ctx)
 		}
 		if !errors.Is(err, code.Unavailable) {
 			return err
@@ -119,6 +119,31 @@ func (c *Coordinator) checkRisen(version control.Format) (err error) {
 			WithSubcode(code.FormatRising)
 	})
 	return err
+}
+
+// awaitUse waits until every broker has applied a catalog with the version, or else names those that have not. Such
+// a broker may still lead shards under the old rules.
+func (c *Coordinator) awaitUse(ctx context.Context, version control.Format) error {
+	head := c.store.Head().Version
+	c.awaitVersion(ctx, head)
+	if c.local != nil {
+		return nil
+	}
+	var late []control.FormatHolder
+	reports := c.fleet()
+	c.store.Cached(func(st *store.State) {
+		live := reports.live(st)
+		for _, n := range st.NodeList() {
+			if live[n.ID].Applied < head {
+				late = append(late, control.FormatHolder{Name: n.ID, Reason: "is down, or has yet to apply the catalog"})
+			}
+		}
+	})
+	if len(late) == 0 {
+		return nil
+	}
+	return code.New(code.Unavailable, "the catalog has format version %d, but a broker may not use it yet: %s", version, holdersText(late)).
+		WithSubcode(code.FormatRising)
 }
 
 // awaitHeadApplied waits, for a bounded time, until the brokers have applied the latest commit.

@@ -217,6 +217,20 @@ func TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt(t *testing.T) {
 	})
 }
 
+// R17: such a broker would still drop a record for the dedup id of another key.
+func TestRaiseFailsUntilEveryBrokerHasAppliedIt(t *testing.T) {
+	withNextRelease(t, func(r *rig) {
+		r.nodes["b2"].applied = r.snapshot().Version
+		for range 2 {
+			err := r.raise()
+			r.refused(err, code.Unavailable, "b2 is down, or has yet to apply")
+			r.wantSubcode(err, code.FormatRising)
+		}
+		r.nodes["b2"].applied = 0
+		r.must(r.raise())
+	})
+}
+
 func TestCatalogRisesToTheFormatOfADirectoryOnceEveryBrokerCan(t *testing.T) {
 	withNextRelease(t, func(r *rig) {
 		reportAhead := func() {

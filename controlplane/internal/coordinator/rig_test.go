@@ -56,6 +56,7 @@ type fakeNode struct {
 	cutOff               bool // its peers cannot reach it
 	length               uint64
 	saved                uint64        // if not 0, the catalog version beyond which it saves nothing
+	applied              uint64        // if not 0, the catalog version beyond which it applies nothing
 	ahead                time.Duration // offset of its clock
 	unfit                string
 	formats              control.FormatRange // zero for this release's
@@ -153,7 +154,7 @@ func (r *rig) beat() {
 		}
 	}
 	for name, n := range r.nodes {
-		h := brokerapi.Heartbeat{Node: name, Incarnation: n.incarnation, Applied: snap.Version, Stopping: n.stopping, OlderClients: n.olderClients}
+		h := brokerapi.Heartbeat{Node: name, Incarnation: n.incarnation, Applied: cmp.Or(n.applied, snap.Version), Stopping: n.stopping, OlderClients: n.olderClients}
 		for peer, p := range r.nodes {
 			if p.down || (p.cutOff && peer != name) {
 				h.Unreachable = append(h.Unreachable, peer)
