@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/client"
@@ -18,6 +19,8 @@ const (
 	maxManyKeys = 64
 	// maxManyValue keeps the values of a response within maxPageBytes.
 	maxManyValue = 16 << 10
+	// maxManyLarge is the number of larger values after which the other gets are cancelled. Each is read in vain.
+	maxManyLarge = 4
 	// manyLinger is how long the first result waits for the others, whose shards may be stalled.
 	manyLinger = 100 * time.Millisecond
 
@@ -77,10 +80,14 @@ func getEach(ctx context.Context, keys []string, get getFunc) ([]valueResult, er
 		first    sync.Once
 		fastest  int
 		linger   *time.Timer
+		large    atomic.Int32
 	)
 	for i, key := range keys {
 		gets.Go(func() {
 			items[i], failures[i] = viewValue(get(ctx, key))
+			if items[i].State == valueSkipped && failures[i] == nil && large.Add(1) == maxManyLarge {
+				cancel()
+			}
 			first.Do(func() { fastest, linger = i, time.AfterFunc(manyLinger, cancel) })
 		})
 	}

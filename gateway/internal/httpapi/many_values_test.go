@@ -5,6 +5,7 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -79,6 +80,23 @@ func TestStalledKeyDoesNotHoldUpTheOthers(t *testing.T) {
 		}
 		if _, err := getEach(t.Context(), []string{"stalled", "refused"}, get); !errors.Is(err, refusal) {
 			t.Errorf("got %v, want the refusal", err)
+		}
+	})
+}
+
+func TestLargeValuesEndTheOtherGets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		get := func(ctx context.Context, key string, _ ...client.GetOption) (client.Entry, error) {
+			if key == "large" {
+				return client.Entry{Value: make([]byte, maxManyValue+1)}, nil
+			}
+			<-ctx.Done()
+			return client.Entry{}, ctx.Err()
+		}
+		began := time.Now()
+		items := must(getEach(t.Context(), append(slices.Repeat([]string{"large"}, maxManyLarge), "later"), get))
+		if took := time.Since(began); items[maxManyLarge].State != valueSkipped || took != 0 {
+			t.Errorf("got %+v after %v", items, took)
 		}
 	})
 }
