@@ -7,7 +7,7 @@
 //  1. While few records or few batches are in flight, a wave leaves at once. Waiting would merge little.
 //  2. After a large wave, the next waits until seven eighths of its batches are answered.
 //  3. It then waits for that wave's callers: until nine tenths of its records, and of those that were
-//     waiting, are ready, and at most for half of its round trip. It ends after an eighth if none has
+//     waiting, are ready, and at most for half of its round trip or 50 ms. It ends after an eighth if none has
 //     returned, because the callers may be waiting for the very records that it holds.
 //  4. A batch stops counting once it is overdue, or far behind its wave. Its shard's next batches do not
 //     count until the shard responds. A stalled shard therefore holds only one wave, and only briefly.
@@ -179,7 +179,7 @@ func (g *Gate) uncount(number uint64) {
 func (g *Gate) Check(now time.Time, waiting int) Verdict {
 	w := &g.last
 	if w.phase == flying {
-		w.noteResponses(now, waiting)
+		w.noteResponses(now, waiting, g.overdueAt(w.sent))
 	}
 	overdue := g.expire(now)
 	if w.phase == gathering {
@@ -217,12 +217,24 @@ func leaveAt(at, now time.Time) Verdict {
 
 func (g *Gate) far() bool { return g.roundTrip >= session.FarRoundTrip }
 
-// noteResponses applies rule 2.
-func (w *wave) noteResponses(now time.Time, waiting int) {
+// overdueAt returns when a batch that was sent at a time stops counting.
+func (g *Gate) overdueAt(sent time.Time) time.Time {
+	at := sent.Add(patience + 4*g.least.Latency())
+	if w := &g.last; w.phase == flying && !w.cutoff.IsZero() && w.cutoff.Before(at) {
+		return w.cutoff
+	}
+	return at
+}
+
+// noteResponses applies rule 2. overdue is when rule 4 applies to the wave.
+func (w *wave) noteResponses(now time.Time, waiting int, overdue time.Time) {
 	if w.unanswered < w.batches && w.responded.IsZero() {
 		w.responded, w.early = now, waiting
 	}
 	switch {
+	case 8*w.unanswered <= w.batches && now.After(overdue):
+		// No check ran while no record waited. The delay is a stall, and must not set the wait of rule 3.
+		w.phase = over
 	case 8*w.unanswered <= w.batches:
 		w.phase, w.landed = gathering, now
 	case 2*w.unanswered <= w.batches && w.cutoff.IsZero():
@@ -232,7 +244,7 @@ func (w *wave) noteResponses(now time.Time, waiting int) {
 
 // gather returns the limits of rule 3.
 func (w *wave) gather(waiting int) Verdict {
-	trip := w.landed.Sub(w.sent)
+	trip := min(w.landed.Sub(w.sent), 2*patience) // callers need no longer because a broker is slow
 	if waiting == w.early && waiting > 0 {
 		return Verdict{Records: min(waiting+1, w.target()), At: w.landed.Add(trip / 8)}
 	}
@@ -244,17 +256,12 @@ func (w *wave) target() int { return (w.records + w.early) * 9 / 10 }
 // expire applies rule 4, and returns when it next applies. The result is zero if no batch counts.
 func (g *Gate) expire(now time.Time) time.Time {
 	w := &g.last
-	behind := w.phase == flying && !w.cutoff.IsZero()
 	for ; len(g.sent) > 0; g.sent, g.dropped = g.sent[1:], g.dropped+1 {
 		oldest := &g.sent[0]
 		if oldest.shard == nil {
 			continue
 		}
-		overdue := oldest.sent.Add(patience + 4*g.least.Latency())
-		if behind && w.cutoff.Before(overdue) {
-			overdue = w.cutoff
-		}
-		if now.Before(overdue) {
+		if overdue := g.overdueAt(oldest.sent); now.Before(overdue) {
 			return overdue
 		}
 		oldest.shard.responsive = false

@@ -180,3 +180,25 @@ func TestWavesGrowAgainOnceCallersWait(t *testing.T) {
 		t.Errorf("%.1f records in a batch, where 50 are possible", r.recordsPerBatch())
 	}
 }
+
+func TestLateResponseToAnIdlePublisherHoldsNoRecord(t *testing.T) {
+	var (
+		g       Gate
+		shards  [4]Shard
+		batches [4]Batch
+		now     = time.Unix(1, 0)
+	)
+	g.Begin(now, 0)
+	for i := range shards {
+		g.Ended(&shards[i], Batch{}) // it counts from its first response
+		batches[i] = g.Add(&shards[i], 25)
+	}
+	g.End()
+	for i, latency := range []time.Duration{ms, ms, ms, 20 * time.Second} {
+		g.Stored(&shards[i], batches[i], now.Add(latency))
+		g.Check(now.Add(latency), 0)
+	}
+	if v := g.Check(now.Add(20*time.Second), 1); !v.Leave {
+		t.Errorf("the next record waits for %v", v.At.Sub(now)-20*time.Second)
+	}
+}
