@@ -178,6 +178,11 @@ func (l *lane) settles(ticket uint64) bool {
 
 // finish completes the futures of finished batches and releases their memory. The caller holds mu.
 func (l *lane) finish(p *wire.Published) {
+	if s := l.health.stream; s != nil && s.taken > s.sent.Load() && lineOf(l).Broken() != nil {
+		// A refusal has stopped a named producer, and so has ended the batches that are being encoded too.
+		l.wakeRun() // it completes them all once the writer is done
+		return
+	}
 	for _, d := range lineOf(l).Finished() {
 		f := d.Item.Value
 		if f.independent() {
@@ -206,7 +211,7 @@ func (p *Publisher) complete(r *route, f *flight) {
 		p.remember(f)
 	}
 	// No other goroutine holds the builder. A batch cannot finish while it is being encoded: it has
-	// no response yet, and [lane.onExpiry] waits for the encoding.
+	// no response yet, and [lane.onExpiry] and [lane.finish] wait for the encoding.
 	if f.builder != nil {
 		r.builders.put(f.builder)
 		f.builder = nil

@@ -162,22 +162,30 @@ func (l *lane) encode(items []*item) error {
 	return nil
 }
 
-// write encodes batches and appends their frames to buf, which the caller must send. On the shard's own lane,
-// it sends a large batch itself, together with the frames before it.
-func (l *lane) write(s *publishStream, items []*item, buf []byte) ([]byte, error) {
+// prepare encodes batches into s.batches.
+func (l *lane) prepare(s *publishStream, items []*item) error {
+	// From then on a response may finish a batch and recycle its buffers.
+	defer s.sent.Store(items[len(items)-1].Ticket)
 	if err := l.encode(items); err != nil {
-		return buf, err
+		return err
 	}
 	s.batches = s.batches[:0]
 	for _, it := range items {
 		b, err := it.Value.batchToSend()
 		if err != nil {
-			return buf, fmt.Errorf("shorten the deadlines of a batch: %w", err)
+			return fmt.Errorf("shorten the deadlines of a batch: %w", err)
 		}
 		s.batches = append(s.batches, b)
 	}
-	// From here on a response may finish a batch and recycle its buffers.
-	s.sent.Store(items[len(items)-1].Ticket)
+	return nil
+}
+
+// write encodes batches and appends their frames to buf, which the caller must send. On the shard's own lane,
+// it sends a large batch itself, together with the frames before it.
+func (l *lane) write(s *publishStream, items []*item, buf []byte) ([]byte, error) {
+	if err := l.prepare(s, items); err != nil {
+		return buf, err
+	}
 	now := time.Now()
 	for i, it := range items {
 		head := wire.Publish{
@@ -258,9 +266,11 @@ func (l *lane) wakeIfReady() {
 	case l.awake:
 	case l.ended, l.health.stream.draining(), more && s == nil:
 		l.wakeRun()
-	case more:
+	case s != nil:
 		now := time.Now()
-		l.offer(s, now)
-		l.wakeRunForLine(now) // a refusal may have begun a pause
+		if more {
+			l.offer(s, now)
+		}
+		l.wakeRunForLine(now) // a refusal may have begun a pause, which a later record must not outsleep
 	}
 }
