@@ -57,7 +57,6 @@ func mutations() []mutation {
 	}
 	all = append(all, fileReplacementRules()...)
 	all = append(all, postgresOutboxRules()...)
-	all = append(all, quietTurnRules()...)
 	all = append(all, sharedBatchClientRules()...)
 	all = append(all, idleRules()...)
 	all = append(all, independentBatchRules()...)

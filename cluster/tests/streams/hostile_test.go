@@ -107,7 +107,7 @@ func TestLanesBeforeAuthentication(t *testing.T) { scenario.Run(t, testLanesBefo
 func testLanesBeforeAuthentication(t *testing.T) {
 	n := margaytest.Start(t)
 	r := dial(t, n)
-	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 1}, &wire.HelloOk{})
+	r.want(r.ctl, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version}, &wire.HelloOk{})
 	const lanes = 500
 	before := received(t, n)
 	for range lanes {

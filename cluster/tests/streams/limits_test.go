@@ -115,7 +115,7 @@ func testAuthTimeout(t *testing.T) {
 	n := startLimited(t, broker.Limits{AuthTimeout: 50 * time.Millisecond})
 	r := dial(t, n)
 	// On a slow link or machine, the timeout passes before the response, or even before this frame.
-	_ = r.ctl.SendFrame(1, &wire.Hello{VersionMin: 1, VersionMax: 1, Client: "test"})
+	_ = r.ctl.SendFrame(1, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Client: "test"})
 	select {
 	case <-r.conn.Done():
 	case <-within(t).Done():
@@ -191,7 +191,7 @@ func testSizeLimits(t *testing.T) {
 	create(t, n, control.StreamSpec{Name: "s"})
 	r := dial(t, n)
 	var hello wire.HelloOk
-	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 1, Client: "test"}, &hello)
+	r.want(r.ctl, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Client: "test"}, &hello)
 	told := hello.Limits
 	if told.MaxFrame != 64<<10 || told.MaxBatch != 8<<10 || told.MaxRecord != 4<<10 || told.MaxKey != 16 || told.MaxHeaders != 2 || told.MaxHeaderBytes != 64 {
 		t.Errorf("HelloOk has limits %+v, want the configured ones", told)

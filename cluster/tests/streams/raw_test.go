@@ -79,7 +79,7 @@ func (r *raw) authenticateWith(n *margaytest.Node, check func(*wire.HelloOk)) *r
 		r.t.Fatal(err)
 	}
 	var hello wire.HelloOk
-	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 1, Features: sessiontest.Features, Client: "test"}, &hello)
+	r.want(r.ctl, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features, Client: "test"}, &hello)
 	check(&hello)
 	r.want(r.ctl, &wire.Auth{Token: tok.Token}, &wire.AuthOk{})
 	r.conn.SetMaxFrame(wire.MaxFrame)
@@ -169,7 +169,7 @@ func testUnknownFrames(t *testing.T) {
 		r.alive(l)
 	}
 	r.wantError(r.ctl, append(wire.AppendHeader(nil, wire.Header{Type: 0x7f, Size: 5000, Corr: 77}), make([]byte, 5000)...), code.Unsupported)
-	r.wantError(l, wire.AppendFrame(nil, 77, &wire.Hello{VersionMin: 1, VersionMax: 1}), code.BadRequest) // belongs on the control lane
+	r.wantError(l, wire.AppendFrame(nil, 77, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version}), code.BadRequest) // belongs on the control lane
 	r.wantError(r.ctl, wire.AppendFrame(nil, 77, &wire.Hello{VersionMin: 9, VersionMax: 12}), code.Unsupported)
 	r.alive(l)
 	r.alive(other)
@@ -183,7 +183,7 @@ func testBeforeAuthentication(t *testing.T) {
 	create(t, n, control.StreamSpec{Name: "s"})
 	r := dial(t, n)
 	l := r.ctl
-	r.want(l, &wire.Hello{VersionMin: 1, VersionMax: 1}, &wire.HelloOk{})
+	r.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version}, &wire.HelloOk{})
 	r.wantError(l, wire.AppendFrame(nil, 77, &wire.Lookup{Name: "default/default/s"}), code.Unauthenticated)
 	r.wantError(l, wire.AppendFrame(nil, 77, &wire.Publish{Batch: one(t)}), code.Unauthenticated)
 	r.wantError(l, wire.AppendFrame(nil, 77, &wire.Subscribe{Shards: []wire.Start{{}}}), code.Unauthenticated)

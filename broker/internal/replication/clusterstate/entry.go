@@ -30,9 +30,8 @@ type Entry struct {
 	described describedBroker
 
 	mu    sync.Mutex
-	inbox []Received    // messages for the next turn; the transport bounds them
-	quiet replica.Quiet // decides whether they need one
-	left  bool          // the replica has ended, and takes no more messages
+	inbox []Received // messages for the next turn; the transport bounds them
+	left  bool       // the replica has ended, and takes no more messages
 }
 
 // Received is a message from a peer.
@@ -89,32 +88,14 @@ func (e *Entry) receive(in Received) bool {
 		return false
 	}
 	e.inbox = append(e.inbox, in)
-	if needsTurn := e.quiet.Receive(in.From, in.Message); needsTurn {
-		e.wake.Signal()
-	}
+	e.wake.Signal()
 	return true
 }
 
-// BeginQuiet calls [replica.Quiet.Begin] at the end of a leader's turn. Whatever has arrived during the turn has
-// requested another. Only the replica calls it.
-func (e *Entry) BeginQuiet(core *replica.Core, requestsWait bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.quiet.Begin(core, requestsWait)
-}
-
-// FlushEnded calls [replica.Quiet.FlushEnded].
-func (e *Entry) FlushEnded(flushed uint64) (needsTurn bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.quiet.FlushEnded(flushed)
-}
-
-// TakeMessages removes the queued messages, and ends what [Entry.BeginQuiet] began. The caller must release each.
+// TakeMessages removes the queued messages. The caller must release each.
 func (e *Entry) TakeMessages() []Received {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.quiet.End()
 	inbox := e.inbox
 	e.inbox = nil
 	return inbox

@@ -180,21 +180,14 @@ func (r *Replica) flushWanted() bool {
 	return !r.log.flushing.Load() && r.log.state().Flushed < r.leadership.flushTo
 }
 
-// startFlush adds the leader's log to the cycle's flush, whose end wakes the replica if that is needed.
+// startFlush adds the leader's log to the cycle's flush, whose end wakes the replica.
 func (r *Replica) startFlush() {
 	r.shard.NoteFlushRequested()
 	// As work of the shard, so that the flush has ended before the replica follows another leader.
 	ended := r.shard.TrackFlush()
-	log := r.log.stored // the callback runs outside the turns
-	r.log.startFlush(func(err error) {
-		var flushed uint64
-		if err == nil {
-			flushed = log.State().Flushed
-		}
-		if needsTurn := r.set.flushEnded(flushed); needsTurn {
-			r.wake.Signal()
-			r.wake.Resume() // a replica that awaits the flush may have ignored an earlier signal
-		}
+	r.log.startFlush(func() {
+		r.wake.Signal()
+		r.wake.Resume() // a replica that awaits the flush may have ignored an earlier signal
 		ended()
 	})
 }

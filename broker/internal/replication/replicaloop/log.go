@@ -136,14 +136,14 @@ func (l *localLog) countAppended(batches []batch.Batch) (bytes int64) {
 }
 
 // startFlush adds the log to the cycle's flush, which calls done when it has ended.
-func (l *localLog) startFlush(done func(error)) {
+func (l *localLog) startFlush(done func()) {
 	l.flushing.Store(true)
 	l.watch.BeginFlush()
 	l.cycle.add(flushRequest{log: l.stored, lone: l.lone, done: func(err error) {
 		l.flushErr = err
 		l.watch.EndFlush()
 		l.flushing.Store(false)
-		done(err)
+		done()
 	}})
 }
 

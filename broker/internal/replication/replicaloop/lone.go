@@ -236,5 +236,3 @@ func (l *lone) noteFailure() {
 	l.pool.metrics.poisoned.Inc()
 	l.log.opts.Logger.Error("flush failed; reopening the shard at its last flushed batch", "log", l.ref.Log, "shard", l.ref.Shard, "error", err)
 }
-
-func (*lone) flushEnded(uint64) (needsTurn bool) { return true }

@@ -174,7 +174,6 @@ func (m *member) conclude() (end *code.Error) {
 	m.checkLog() // again, because nothing else would wake the replica for a fault of this turn
 	m.reportToCluster()
 	m.noteFaults()
-	m.beginQuiet() // last, because it takes the state that the turn leaves
 	return nil
 }
 

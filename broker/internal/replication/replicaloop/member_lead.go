@@ -210,21 +210,6 @@ func (m *member) flush() {
 	}
 }
 
-func (m *member) flushEnded(flushed uint64) (needsTurn bool) { return m.entry.FlushEnded(flushed) }
-
-// beginQuiet spares a leader the turns in which it would do nothing; see [replica.Quiet].
-func (m *member) beginQuiet() {
-	switch {
-	case !m.serving():
-	case m.settings.MinAck != control.AckQuorum || m.coreLog.memory: // it responds before the mark rises
-	case m.successor != "": // the handover waits for that follower's ack
-	default:
-		// Replica.Pause ignores the shard's timers during a flush, so only stallCheck would bound their delay.
-		requestsWait := m.shard.Busy() || m.shard.Pause() < stallCheck
-		m.entry.BeginQuiet(m.core, requestsWait)
-	}
-}
-
 // leaderPause returns how long the leader may go without checking its progress.
 func (m *member) leaderPause() time.Duration {
 	waiting := m.tenure.replicated < m.coreLog.State().End.Length || m.successor != "" || m.cluster.SlowLinks()

@@ -62,7 +62,4 @@ type leaderRules interface {
 	afterAppend(now int64, a appended)
 	// flush flushes what the turn has requested, or starts to.
 	flush()
-	// flushEnded reports whether the end of that flush needs a turn. flushed is the durable length, or zero if
-	// the flush has failed. It is safe for concurrent use.
-	flushEnded(flushed uint64) (needsTurn bool)
 }

@@ -44,7 +44,7 @@ func (r *Replica) step() (pause time.Duration, ended bool) {
 		if mustFlush {
 			r.awaitsFlush = true
 			r.midTurn = true
-			r.log.startFlush(func(error) { r.wake.Resume() })
+			r.log.startFlush(r.wake.Resume)
 			return untilWoken, false
 		}
 	}
@@ -126,11 +126,8 @@ func (r *Replica) finish(why *code.Error) {
 	r.log.watch.EndTurn(true)
 }
 
-// Woken reports whether a turn has been requested. Unlike [Replica.Busy], it does not look for work.
-func (r *Replica) Woken() bool { return r.wake.Pending() }
-
 // Busy reports whether the replica has work for another turn.
-func (r *Replica) Busy() bool { return r.Woken() || (r.takesRequests() && r.shard.Busy()) }
+func (r *Replica) Busy() bool { return r.wake.Pending() || (r.takesRequests() && r.shard.Busy()) }
 
 // Pause returns how long the replica may go without a turn if nothing arrives.
 func (r *Replica) Pause() time.Duration {
