@@ -61,6 +61,29 @@ func HoldOpenBatches(p *Publisher) (release func()) {
 	}
 }
 
+// RefuseDuringEncoding acts as the writer of a publisher's first shard, which must have an idle stream. publish must
+// queue two batches. The first is refused before the writer has encoded the second.
+func RefuseDuringEncoding(p *Publisher, publish func()) error {
+	l := p.route.Load().lanes[0]
+	l.mu.Lock()
+	s := l.health.stream
+	l.mu.Unlock()
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	publish()
+	l.mu.Lock()
+	items := l.take(s, ownTurn, time.Now())
+	l.mu.Unlock()
+	if err := l.prepare(s, items[:1]); err != nil {
+		return err
+	}
+	refusal := wire.NewError(code.New(code.PermissionDenied, "refused"))
+	if err := s.parseError(items[0].Ticket, refusal.Append(nil)); err != nil {
+		return err
+	}
+	return l.prepare(s, items[1:])
+}
+
 // HasUnknownFailure reports whether a failed publish keeps cursors from being committed automatically.
 func HasUnknownFailure(p *Publisher) bool { return p.hasUnknownFailure() }
 

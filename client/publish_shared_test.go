@@ -229,3 +229,26 @@ func TestDedupIDCostsNoAllocation(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalOfANamedProducerWaitsForItsWriter(t *testing.T) {
+	b := fakebroker.New(t)
+	b.AddLog(stream, 1)
+	p := connect(t, b).Publisher("orders", client.ProducerName("p"))
+	if _, err := p.Publish(within(t), keyed("v"), client.Sequence(1)); err != nil {
+		t.Fatal(err)
+	}
+	var refused, next client.Future
+	err := client.RefuseDuringEncoding(p, func() {
+		refused = p.PublishAsync(within(t), keyed("v"), client.Sequence(2))
+		next = p.PublishAsync(within(t), keyed("v"), client.Sequence(3))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := refused.Wait(within(t)); !errors.Is(err, code.PermissionDenied) {
+		t.Errorf("the refused record: got %v", err)
+	}
+	if _, err := next.Wait(within(t)); !errors.Is(err, code.Closed) {
+		t.Errorf("its successor: got %v", err)
+	}
+}

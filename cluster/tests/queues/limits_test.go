@@ -84,6 +84,8 @@ var limitsTestedElsewhere = map[string]string{
 	"wire/batch TestThrottleBounds":                                      "maxThrottleCount maxThrottleInterval minThrottlePeriod maxThrottlePeriod",
 	"wire/batch TestKeyFilterBounds":                                     "MaxFilterParts MaxFilterBytes",
 	"gateway/internal/httpapi TestMalformedCallsAndRepliesChangeNothing": "maxAwaitedTickets",
+	"gateway/internal/httpapi TestSeveralKeysFailOnlyIfAllDo":            "maxManyKeys",
+	"gateway/internal/httpapi TestSeveralKeysGetWhatEachWouldAlone":      "maxManyValue",
 	"gateway/internal/httpapi TestGzipBodies":                            "maxBody",
 	"gateway/internal/httpapi TestMalformedSettlementSettlesNothing":     "maxSettlements",
 	"gateway/internal/httpapi TestPoolIsSharedAndBounded":                "DefaultMaxClients",
