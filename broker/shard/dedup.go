@@ -18,7 +18,7 @@ type dedups struct {
 	env
 	rows   dedupRows
 	index  *dedupIndex               // nil until an id is looked up, which most replays never do
-	sums   pagedList[batch.DedupSum] // of some rows, in the same order
+	sums   pagedList[batch.DedupSum] // sums of some rows, in the same order
 	window int64                     // us
 	probes probes
 	scarce bool // the shard has used up its share of the node's memory for ids

@@ -158,7 +158,7 @@ func TestDifferencesCompareTheEffectOfGivenSettings(t *testing.T) {
 	l.TTL = time.Minute // the spec omits it
 	spec.Partitioner, spec.MaxKeys = new(PartitionerXXH64), new(int64(5))
 	spec.MaxDedupIDs = new(int64(DefaultMaxDedupIDs)) // below format version 10, it raises the limit
-	want := []Difference{{"max_keys", "10000000", "5"}, {"max_dedup_ids", "0", "2000000"}}
+	want := []Difference{{"max_dedup_ids", "0", "2000000"}, {"max_keys", "10000000", "5"}}
 	if got := spec.Differences(PresetCache, new(NewLogDocument(&l))); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -17,7 +17,7 @@ type load struct {
 	// every is the interval of further records that arrive whatever the responses; zero for none.
 	every time.Duration
 
-	roundTrip time.Duration // of the transport
+	roundTrip time.Duration // least round trip of the transport
 	// latency returns how long the broker takes for a batch, once the batch has crossed the link.
 	latency func(shard int) time.Duration
 	// perRecord is how long a record occupies the link.

@@ -48,9 +48,9 @@ type Gate struct {
 
 	last      wave
 	hurried   bool          // see [Gate.Hurry]
-	roundTrip time.Duration // of the transport
+	roundTrip time.Duration // least round trip of the transport
 	least     window.Least
-	latency   time.Duration // of the latest acknowledgement
+	latency   time.Duration // latency of the latest acknowledgement
 	vainWaits int           // consecutive waits in which records arrived no faster than before
 	spaced    int           // waves to which rule 6 still applies
 }

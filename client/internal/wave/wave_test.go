@@ -41,7 +41,7 @@ func TestWaitingCallersShareOneWave(t *testing.T) {
 func TestStalledShardHoldsOneWaveBriefly(t *testing.T) {
 	const usual = 4 * ms
 	for name, tc := range map[string]struct {
-		stalled int           // of four shards
+		stalled int           // number of the four shards that stall
 		longest time.Duration // latency of the others
 	}{
 		"one shard":   {1, 6 * usual},
