@@ -368,8 +368,15 @@ func TestMaxKeysFailsOnlyItsOwnRecords(t *testing.T) {
 	l.set("old", "v")
 	l.flush()
 	writes := []write{
-		{key: "a", expects: new(uint64(9))}, {key: "b"}, {key: "b"}, {key: "c"}, {key: "d"},
-		{key: "old"}, {key: "e", deletes: true}, {key: "d", id: "x"}, {key: "c"},
+		{key: "a", expects: new(uint64(9))},
+		{key: "b"},
+		{key: "b"},
+		{key: "c"},
+		{key: "d"},
+		{key: "old"},
+		{key: "e", deletes: true},
+		{key: "d", id: "x"},
+		{key: "c"},
 	}
 	const want = "6 at 1, #0 conflict 0, #4 too many 3, #7 too many 3"
 	wantOutcomes(t, l.decided(independent(t, 7, 1, writes...)), want)

@@ -38,7 +38,7 @@ func (k *keys) free() (int, *code.Error) {
 	case !k.ready():
 		return 0, code.New(code.Opening, "the shard is still building its key index, and %d new keys are waiting", len(k.since)).Retry(keysSoon)
 	case k.errFull != nil:
-		return 0, nil
+		return 0, nil //nolint:nilerr // no key fits, and checkShortage reports why
 	}
 	return k.cfg.MaxKeys - k.index.Len() - (k.pending.len() - k.pending.tombstones), nil
 }

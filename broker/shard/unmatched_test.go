@@ -248,7 +248,7 @@ func TestUnmatchedLoserWaitsForPendingGroups(t *testing.T) {
 	r.c.Update(r.cfg)
 	r.create(matching("eu/#"))
 	var eff Effects
-	r.c.Step(r.now, &GroupCommand{Command: group.Command{ID: [16]byte{0xff}, Op: group.Delete, Name: "g", To: "delete"}}, &eff)
+	r.c.Step(r.now, &GroupCommand{ID: [16]byte{0xff}, Op: group.Delete, Name: "g", To: "delete"}, &eff)
 	r.c.Step(r.now, &Publish{Batch: r.build(keyed("eu/1")), Independent: true, To: "push"}, &eff)
 	if len(eff.Answers) > 0 {
 		t.Fatalf("before the commit, the responses are %+v", eff.Answers)

@@ -25,7 +25,7 @@ const helloCost = 40 * time.Millisecond
 type slowServer struct {
 	*broker
 	computed atomic.Int64 // handshakes
-	dialing  Config       // value for the clients over QUIC
+	dialing  Config       // settings of the clients over QUIC
 	// connect dials from a new port. The connection is closed when the test ends.
 	connect func(context.Context) (Conn, error)
 }

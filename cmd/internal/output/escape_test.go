@@ -110,8 +110,10 @@ func FuzzEscapes(f *testing.F) {
 // BenchmarkLine prints values as the commands that read records do.
 func BenchmarkLine(b *testing.B) {
 	for _, unit := range []struct{ name, text string }{
-		{"ascii", "The quick brown fox. "}, {"scripts", "日本語の文、Привет, мир 🙂 "},
-		{"lines", "日本語の文、Привет, \"мир\" 🙂\n"}, {"binary", "\x00\x93a\xff\x10\xc8Z"},
+		{"ascii", "The quick brown fox. "},
+		{"scripts", "日本語の文、Привет, мир 🙂 "},
+		{"lines", "日本語の文、Привет, \"мир\" 🙂\n"},
+		{"binary", "\x00\x93a\xff\x10\xc8Z"},
 	} {
 		b.Run(unit.name, func(b *testing.B) {
 			value := []byte(strings.Repeat(unit.text, 100_000/len(unit.text)))
