@@ -163,8 +163,8 @@ func (id dedupOption) applyDelete(o *recordOptions) {
 // dedup window, a repeat changes nothing and returns the first result, even if its condition no
 // longer holds. Use each id for one operation on one key.
 //
-// If the shard's leader has since changed, and compaction has removed an increment's record, a repeat
-// still adds nothing, but fails as [Cache.Add] describes.
+// Below format version 10, if the shard's leader has since changed, and compaction has removed an
+// increment's record, a repeat still adds nothing, but fails as [Cache.Add] describes.
 func DedupID(id string) WriteOption { return dedupOption(id) }
 
 type putOption func(o *putOptions)

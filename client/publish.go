@@ -87,7 +87,7 @@ type BatchAck struct {
 // PublishBatch stores records atomically within each shard, and returns one [BatchAck] per shard
 // involved. The error is the first shard error, or the reason that nothing was sent. Its class is
 // [Unknown] if any record is or may be stored; the acks then tell which. Records without a key all go
-// to the same shard.
+// to the same shard. A record with a DedupID must be the only one for its shard; use PublishAsync instead.
 func (p *Publisher) PublishBatch(ctx context.Context, recs ...Record) ([]BatchAck, error) {
 	recs = withStartedDeadlines(recs)
 	cached := p.route.Load()

@@ -83,7 +83,7 @@ func (t *dedups) seenBefore(now int64, p *Publish, eff *Effects) (answered, dupl
 			t.replies.duplicate(p, &was, eff)
 			return true, true
 		}
-		if err := t.checkSpace(1, at); err != nil && p.Probe == 0 { // a probe adds no id
+		if err := t.checkSpace(at); err != nil && p.Probe == 0 { // a probe adds no id
 			eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 			return true, false
 		}

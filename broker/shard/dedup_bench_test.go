@@ -53,7 +53,7 @@ func (s *idSource) add() {
 			s.tb.Fatalf("the id at offset %d is known", s.offset+uint64(r.Index))
 		}
 	}
-	if err := table.checkSpace(idsInBatch, at); err != nil {
+	if err := table.checkSpace(at); err != nil {
 		s.tb.Fatal(err)
 	}
 	table.rememberHashed(s.batch, hashes)

@@ -24,12 +24,12 @@ func (t *dedups) limits() (configured, highest int) {
 	return min(cmp.Or(t.cfg.MaxDedupIDs, byDefault), highest), highest
 }
 
-// checkSpace returns an error unless the table can take n more ids at a time.
-func (t *dedups) checkSpace(n int, at int64) *code.Error {
+// checkSpace returns an error if the table is full at a time. Otherwise it takes all ids of one batch, which may
+// exceed the limit. Refusing them would leave space unused, and a batch could be too large for any table.
+func (t *dedups) checkSpace(at int64) *code.Error {
 	limit := t.limit()
-	free := max(limit-n+1, 1) // a batch with more ids than the limit needs an empty table
-	left := t.fewerAt(free) - at
-	if t.rows.length < free || left <= 0 {
+	left := t.fewerAt(limit) - at
+	if t.rows.length < limit || left <= 0 {
 		return nil
 	}
 	if configured, _ := t.limits(); limit < configured {

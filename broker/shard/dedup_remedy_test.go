@@ -27,9 +27,11 @@ func TestDedupLimitsRiseWithTheFormat(t *testing.T) {
 		{Config{SharedIDs: true, MaxDedupIDs: 8_000_000}, 8_000_000},
 	} {
 		table := &New(c.cfg).dedups
-		table.rows = blankRows(c.want - 2)
-		if two, three := table.checkSpace(2, 0), table.checkSpace(3, 0); two != nil || three == nil {
-			t.Errorf("%+v, two below %d: two ids get %v, and three %v", c.cfg, c.want, two, three)
+		table.rows = blankRows(c.want - 1)
+		below := table.checkSpace(0)
+		table.rows = blankRows(c.want)
+		if full := table.checkSpace(0); below != nil || full == nil {
+			t.Errorf("%+v: got %v below %d ids, and %v with as many", c.cfg, below, c.want, full)
 		}
 	}
 }
@@ -40,7 +42,7 @@ func TestFullDedupTableAdvisesOnlyWhatCanBeDone(t *testing.T) {
 		for _, window := range []time.Duration{time.Second, 2 * time.Second} {
 			table := newDedups(env{cfg: &Config{SharedIDs: true, MaxDedupIDs: limit, DedupWindow: window}})
 			table.rows = blankRows(limit)
-			err := table.checkSpace(1, 0)
+			err := table.checkSpace(0)
 			if err == nil {
 				t.Fatal("a full table accepted an id")
 			}

@@ -111,7 +111,7 @@ func (c *Core) publishIndependent(now int64, p *Publish, eff *Effects) {
 func (d *decision) prepareWinners() *code.Error {
 	c, p := d.core, d.publish
 	if d.newIDs > 0 {
-		if err := c.dedups.checkSpace(d.newIDs, d.at); err != nil {
+		if err := c.dedups.checkSpace(d.at); err != nil {
 			return err
 		}
 	}

@@ -180,7 +180,7 @@ func (w *market) predict(p *parcel, rows []row, at int64) (decided, refused fore
 		return refused, refused
 	case len(rows) == len(before):
 		decided.refusal = code.Conflict
-	case ids(rows) > ids(before) && ids(rows) > modelIDs:
+	case ids(rows) > ids(before) && ids(before) >= modelIDs:
 		refused.refusal = code.TooMany
 		return refused, refused
 	}

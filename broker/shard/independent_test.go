@@ -315,7 +315,7 @@ func TestWholeRefusalListsOnlyDuplicates(t *testing.T) {
 		before shard.Event
 		want   code.Code
 	}{
-		"full table": {cfg: shard.Config{MaxDedupIDs: 2}, before: shard.Time{}, want: code.TooMany},
+		"full table": {cfg: shard.Config{MaxDedupIDs: 1}, before: shard.Time{}, want: code.TooMany},
 		"full disk":  {before: shard.Space{Full: true}, want: code.StorageFull},
 		"read-only":  {before: shard.ReadOnly{Refusal: code.New(code.Unavailable, "read-only")}, want: code.Unavailable},
 	} {
@@ -337,6 +337,12 @@ func TestOnlyWinnersNeedSpaceForTheirIDs(t *testing.T) {
 	a := l.decided(independent(t, 7, 2, write{key: "old", id: "y", expects: new(uint64(0))}, write{key: "a", id: "x"}, write{key: "a", id: "x"}))
 	wantOutcomes(t, a, "1 at 1, #0 conflict 1, #2 duplicate 1")
 	wantOutcomes(t, l.decided(independent(t, 7, 3, write{key: "a", id: "x"})), "#0 duplicate 1")
+}
+
+func TestTableThatIsNotFullTakesAWholeBatch(t *testing.T) {
+	l := withOld(t, shard.Config{MaxDedupIDs: 2})
+	wantOutcomes(t, l.decided(independent(t, 7, 2, write{id: "x"}, write{id: "y"}, write{id: "z"})), "3 at 1")
+	wantCode(t, l.decided(independent(t, 7, 3, write{id: "more"})).Err, code.TooMany)
 }
 
 func TestErrorOfAConditionNamesItsRecord(t *testing.T) {

@@ -56,7 +56,8 @@ func testFullDedupTableRefusesByName(t *testing.T) {
 	const push = "POST /queues/ids/messages"
 	const line = `{"value":"v"}` + "\n"
 	f.operator().want(201, "POST /queues", `{"name":"partly","dedup_window":"24h","max_dedup_ids":3}`, "Content-Type", jsonType)
-	// An empty table takes one whole batch, of up to 256 ids.
+	// A table that is not full takes one whole batch, of up to 256 ids.
+	f.want(200, "POST /queues/partly/messages", "v", "Idempotency-Key", "first")
 	f.want(409, "POST /queues/partly/messages", strings.Repeat(line, 257), "Content-Type", ndjsonType, "Idempotency-Key", "batch")
 	f.want(200, push, strings.Repeat(line, 3), "Content-Type", ndjsonType, "Idempotency-Key", "batch")
 	r := f.want(429, push, "v", "Idempotency-Key", "a")
