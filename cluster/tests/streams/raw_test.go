@@ -64,7 +64,7 @@ func (r *raw) lane() *session.Lane {
 func (r *raw) authenticate(n *margaytest.Node) *raw {
 	r.t.Helper()
 	return r.authenticateWith(n, func(hello *wire.HelloOk) {
-		if hello.Limits.MaxBatch != batch.MaxBatch || !hello.Features.Has(wire.CommonFeatures) {
+		if hello.Limits.MaxBatch != batch.MaxBatch || hello.Version != wire.Version {
 			r.t.Errorf("hello: %+v", hello)
 		}
 	})

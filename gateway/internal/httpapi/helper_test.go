@@ -171,13 +171,16 @@ func simulate(t *testing.T, test func(*testing.T)) {
 }
 
 // start runs a node with the stream s, the cache c and the queue q, of two shards each.
-func start(t *testing.T, cfg Config) *fixture {
+func start(t *testing.T, cfg Config, changes ...func(*node.Config)) *fixture {
 	f := &fixture{}
 	cfg.dialPlane = f.dial
 	cfg.Transport = client.WithPacketConn(func(ctx context.Context, _ string) (net.PacketConn, error) {
 		return f.node.Network().ListenPacket(ctx, "udp", "127.0.0.1:0")
 	})
 	f.node = margaytest.Start(t, margaytest.With(func(n *node.Config) {
+		for _, change := range changes {
+			change(n)
+		}
 		n.Frontend = func(b node.Backend) (node.Frontend, error) {
 			cfg.Brokers, cfg.ControlPlanes, cfg.CA, cfg.Registerer = []string{b.Broker}, []string{b.HTTP}, b.CA, b.Registerer
 			f.gateway, f.plane = must(New(cfg)), b.API

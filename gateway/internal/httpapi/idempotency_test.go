@@ -7,6 +7,9 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"margay.dev/node"
+	"margay.dev/wire/control"
 )
 
 func TestRepeatedIncrementAddsOnce(t *testing.T) { simulate(t, testRepeatedIncrementAddsOnce) }
@@ -61,7 +64,7 @@ func TestRepeatedIncrementAfterCompactionFailsAtOnce(t *testing.T) {
 }
 
 func testRepeatedIncrementAfterCompactionFailsAtOnce(t *testing.T) {
-	f := start(t, Config{})
+	f := start(t, Config{}, func(n *node.Config) { n.MaxFormat = control.FormatMinimum }) // later versions store the sum
 	f.operator().want(201, "POST /caches", `{"name":"small","shards":1,"segment_bytes":4096,"dedup_window":"1h"}`, "Content-Type", jsonType)
 	const add = "POST /caches/small/increment?key=n"
 	f.want(200, add, "", "Idempotency-Key", "a")
