@@ -38,7 +38,7 @@ func TestNodesDedupMemoryLimitsOnlyLargeDefaultTables(t *testing.T) {
 		t.Error("a duplicate is not recognized")
 	}
 	c.dedups.store(rowOf("earlier", AssuredDedupIDs+1, AssuredDedupIDs))
-	if err := c.dedups.checkSpace(1+c.dedups.window); err != nil {
+	if err := c.dedups.checkSpace(1 + c.dedups.window); err != nil {
 		t.Errorf("in place of an expired id: %v", err)
 	}
 	c.SetDedupMemory(false)

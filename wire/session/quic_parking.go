@@ -167,7 +167,7 @@ func (k knocker) attempt(ctx context.Context, handshake func(context.Context) (*
 	}
 	stop()
 	if !first.Stop() {
-		_ = <-ended // the handshake has decided the result
+		_ = <-ended //nolint:staticcheck // errcheck requires the assignment; the handshake has decided the result
 	}
 	return conn, false, err
 }
