@@ -147,15 +147,16 @@ func TestOverloadedShardLeavesAndRejoinsTheSharedLane(t *testing.T) {
 			return fakebroker.Verdict{Err: code.New(code.Overloaded, "the queue is full")}
 		}
 	})
-	before, want := s.broker.Lanes(), []string{"first"}
+	want := []string{"first"}
 	for round := range 2 { // a shard that had not returned would open no lane in the second
+		before := s.broker.Lanes()
 		refused.Store(false)
 		for range 100 {
 			want = append(want, value(len(want)))
 			s.store(t, 0, want[len(want)-1])
 		}
-		if n := s.broker.Lanes() - before; n != round+1 {
-			t.Errorf("%d refusals have opened %d lanes", round+1, n)
+		if s.broker.Lanes() == before { // the count includes lanes that do not publish, so it may rise further
+			t.Errorf("refusal %d has opened no lane", round+1)
 		}
 	}
 	if !slices.Equal(s.broker.Values(s.log, 0), want) {
