@@ -113,14 +113,15 @@ const (
 	ConsumerGroup        = "group"
 	ConsumerSubscription = "subscription"
 	ConsumerKafka        = "kafka"
+	ConsumerProcessor    = "processor"
 )
 
-// ConsumerLag is the backlog of a group or a durable subscription, summed over a log's shards.
+// ConsumerLag is the backlog of a group, a durable subscription or a processor, summed over a log's shards.
 type ConsumerLag struct {
 	Log    string `json:"log" doc:"Full name"`
 	Preset string `json:"preset" enum:"stream,cache,queue"`
 	Name   string `json:"name"`
-	Kind   string `json:"kind" enum:"group,subscription,kafka"`
+	Kind   string `json:"kind" enum:"group,subscription,kafka,processor"`
 	Measurement
 	Lag      int64     `json:"lag" doc:"Unread records; for a group, messages that are ready, in flight or delayed; for a Kafka group, offsets, as in Kafka"`
 	Active   bool      `json:"active" doc:"Whether a reader is attached"`
@@ -139,6 +140,8 @@ type ConsumerLag struct {
 	DelayedIsLowerBound bool `json:"delayed_is_lower_bound,omitempty" doc:"Whether a broker is still counting the group's delayed messages. Until it has found them, they count as ready"`
 
 	KafkaName string `json:"kafka_name,omitempty" doc:"The name of the log's Kafka topic, if it differs"`
+
+	Blocked *ConsumerBlock `json:"blocked,omitempty" doc:"Present if a processor has blocked shards, and the token may read or manage its state"`
 
 	Stuck   *Stuck   `json:"stuck,omitempty" doc:"Present if the consumer has had work for a minute or more, and has made no progress"`
 	History *History `json:"history,omitempty" doc:"Present on request"`
