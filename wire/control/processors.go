@@ -18,18 +18,18 @@ const WarningProcessorBlocked = "processor_blocked"
 
 // Causes of a [ProcessorBlock].
 const (
-	// BlockedRecord means that a record cannot be decoded, is rejected, or exceeds a limit.
-	BlockedRecord = "bad_record"
-	// BlockedHandler means that the handler returns an error or panics.
-	BlockedHandler = "handler_error"
-	// BlockedState means that the stored state of a record's key cannot be decoded.
-	BlockedState = "bad_state"
-	// BlockedRefused means that a log is missing, or that a broker refuses a commit or its effects.
-	BlockedRefused = "refused"
-	// BlockedGap means that the input no longer has the next record, or was created again.
-	BlockedGap = "input_gap"
-	// BlockedMismatch means that a destination and the checkpoint disagree on the last stored effects.
-	BlockedMismatch = "mismatch"
+	BlockedRecord      = "bad_record"          // a record cannot be decoded, is rejected, or exceeds a limit
+	BlockedHandler     = "handler_failed"      // the handler returns an error or panics
+	BlockedState       = "bad_state"           // a key's state cannot be decoded or encoded
+	BlockedDestination = "missing_destination" // an effect's log cannot be looked up
+	BlockedGap         = "input_gap"           // records were deleted before they were processed
+	BlockedCut         = "input_cut"           // the input has lost records that were processed
+	BlockedRecreated   = "input_recreated"     // the input's name refers to another log
+	BlockedDiverged    = "output_diverged"     // a destination and the state have lost different commits
+	BlockedInput       = "input_refused"       // the input cannot be read
+	BlockedCommit      = "state_refused"       // the state cannot be read or written
+	BlockedEffects     = "output_refused"      // a destination refuses committed effects
+	BlockedReset       = "reset_unfinished"    // a reset or a deletion is running, or was interrupted
 )
 
 // ProcessorDocument is a processor, which is identified by the cache that holds its state.
@@ -71,10 +71,12 @@ type ProcessorShard struct {
 
 // ProcessorBlock describes why a processor does not advance in a shard.
 type ProcessorBlock struct {
-	Cause  string    `json:"cause" doc:"bad_record, handler_error, bad_state, refused, input_gap or mismatch. Later releases may add others"`
+	Cause  string    `json:"cause" doc:"Such as bad_record, handler_failed or input_gap. The runbook lists them, and later releases may add others"`
 	Offset uint64    `json:"offset" doc:"Offset in the input at which the shard waits"`
 	Reason string    `json:"reason" doc:"The error, as the application reported it"`
-	Since  time.Time `json:"since"`
+	Since  time.Time `json:"since,omitzero"`
+
+	Accepted bool `json:"accepted,omitempty" doc:"Whether an operator has accepted the loss, so that a member passes the block at its next attempt"`
 
 	// Remedy and Loss depend only on Cause. The control plane adds them.
 	Remedy string `json:"remedy,omitempty" doc:"How to continue without a loss, if that is possible"`
