@@ -242,6 +242,9 @@ func ask(lane *session.Lane, request, response wire.Frame) error {
 		return unavailable("send "+request.Type().String(), err)
 	}
 	h, body, err := frames.Read(lane, nil)
+	for err == nil && h.Type == wire.TypeWaiting { // it precedes the response to a slow publish
+		h, body, err = frames.Read(lane, nil)
+	}
 	switch {
 	case err != nil:
 		return unavailable(request.Type().String(), err)
@@ -250,5 +253,5 @@ func ask(lane *session.Lane, request, response wire.Frame) error {
 	case h.Type != response.Type():
 		return frames.Unexpected(h, "request")
 	}
-	return response.Parse(body)
+	return wire.ParseFrame(h, response, body)
 }

@@ -262,7 +262,7 @@ func (m *monitor) nextCandidate(unseen *int) *lane {
 func (m *monitor) serves(ctx context.Context, l *lane) bool {
 	ctx, done := m.probes.Next(ctx, l.p.c.router.Waits())
 	defer done()
-	err := l.p.c.askAsPublisher(ctx, probeOf(l.r.info.Log, l.shard), &wire.ProducerLast{})
+	err := l.p.c.askAsPublisher(ctx, l.r.info.Log, l.shard, probeOf(l.r.info.Log, l.shard), &wire.ProducerLast{})
 	return err == nil || (err.Class == Fatal && !shardDown(err) && !connectionFault(err))
 }
 

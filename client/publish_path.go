@@ -444,9 +444,9 @@ func probeOf(log batch.LogID, shard uint32) *wire.ProducerState {
 }
 
 // askAsPublisher makes one attempt at a request on the path that publishes take.
-func (c *Client) askAsPublisher(ctx context.Context, f *wire.ProducerState, response wire.Frame) *Error {
-	target, _ := c.router.Resolve(ctx, f.Log, f.Shard)
-	l, err := openPublishLane(ctx, target, f.Log, openSolo)
+func (c *Client) askAsPublisher(ctx context.Context, log batch.LogID, shard uint32, f, response wire.Frame) *Error {
+	target, _ := c.router.Resolve(ctx, log, shard)
+	l, err := openPublishLane(ctx, target, log, openSolo)
 	if err != nil {
 		return target.Failed(err)
 	}

@@ -186,10 +186,12 @@ func (c *caller) callAndNote(ctx context.Context, request, response wire.Frame, 
 
 func (c *caller) attempt(ctx context.Context, n int, request, response wire.Frame) *Error {
 	router := c.client.router
-	if f, ok := request.(*wire.ProducerState); ok && router.Clustered() {
-		return c.client.askAsPublisher(ctx, f, response) // the leader may be reachable only by forwarding
-	}
 	if log, shard, ok := shardOfRequest(request); ok {
+		// A batch would hold up the requests of a shared lane, and its leader may be reachable only by forwarding.
+		t := request.Type()
+		if isForwarded := t == wire.TypeProducerState || t == wire.TypeKeptRequest; t == wire.TypePublish || (isForwarded && router.Clustered()) {
+			return c.client.askAsPublisher(ctx, log, shard, request, response)
+		}
 		target, _ := router.Resolve(ctx, log, shard)
 		ctx, cancel := target.Context(ctx)
 		defer cancel()
@@ -227,6 +229,10 @@ func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool)
 	case *wire.Trim:
 		return f.Log, f.Shard, true
 	case *wire.ProducerState:
+		return f.Log, f.Shard, true
+	case *wire.Publish:
+		return f.Log, f.Shard, true
+	case *wire.KeptRequest:
 		return f.Log, f.Shard, true
 	case *wire.ClearLast:
 		return f.Log, f.Shard, true

@@ -162,6 +162,8 @@ const (
 	TypeCompaction Type = 201
 	TypeErase      Type = 202
 	TypeErased     Type = 203
+
+	TypeKeptRequest Type = 210
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -209,6 +211,8 @@ var typeNames = [...]string{
 	TypeCredit: "credit",
 
 	TypeCompact: "compact", TypeCompaction: "compaction", TypeErase: "erase", TypeErased: "erased",
+
+	TypeKeptRequest: "kept_request",
 }
 
 // Known reports whether this build knows the type.

@@ -411,3 +411,8 @@ func (*Erased) Type() Type               { return TypeErased }
 func (f *Erased) Size() int              { return f.fields(sizer()).size }
 func (f *Erased) Append(b []byte) []byte { return f.fields(appender(b)).out }
 func (f *Erased) Parse(b []byte) error   { return f.fields(parser(f.Type(), 0, b)).done() }
+
+func (*KeptRequest) Type() Type               { return TypeKeptRequest }
+func (f *KeptRequest) Size() int              { return f.fields(sizer()).size }
+func (f *KeptRequest) Append(b []byte) []byte { return f.fields(appender(b)).out }
+func (f *KeptRequest) Parse(b []byte) error   { return f.fields(parser(f.Type(), 0, b)).done() }

@@ -194,6 +194,9 @@ func TestEncodingDoesNotAllocate(t *testing.T) {
 			if x, ok := s.frame.(*Published); ok && x.Refusal != nil { // like any error
 				continue
 			}
+			if x, ok := s.frame.(*Publish); ok && x.Kept.IsSet() { // it copies the name
+				continue
+			}
 			body, h := s.frame.Append(nil), headerOf(t, s)
 			if n := testing.AllocsPerRun(100, func() { _ = ParseFrame(h, f, body) }); n != 0 {
 				t.Errorf("parse %s: %v allocations", s.name, n)

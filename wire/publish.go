@@ -47,6 +47,9 @@ type Publish struct {
 	// Attempt, unless 0, makes the shard fence all copies of the batch that have a lower number; see
 	// [Fenced]. An external producer's attempts are numbered by their doubt instead. Flag FlagAttempt.
 	Attempt uint32
+	// Kept, if it is set, is the producer of the batch. A bit in the byte of Ack announces it, and it directly
+	// precedes the batch.
+	Kept KeptProducer
 	// Batch takes the rest of the body. Parse neither copies nor checks it.
 	Batch batch.Batch
 }
@@ -68,6 +71,7 @@ const (
 	epochSize      = 8 + 2
 	passableBit    = 1 << 2 // in the byte of the ack level, because Publish has no free flag
 	independentBit = 1 << 3 // in the same byte
+	keptBit        = 1 << 4 // in the same byte
 )
 
 // PublishHead is the size of the body before the batch when it has no flags; see Head.
@@ -99,6 +103,9 @@ func (f *Publish) Head() int {
 	}
 	if f.Attempt != 0 {
 		n += 4
+	}
+	if f.Kept.IsSet() {
+		n += f.Kept.size()
 	}
 	return n
 }
@@ -162,6 +169,9 @@ func (f *Publish) appendFields(dst []byte) []byte {
 	if f.Independent {
 		ack |= independentBit
 	}
+	if f.Kept.IsSet() {
+		ack |= keptBit
+	}
 	dst = append(dst, ack)
 	dst = binary.LittleEndian.AppendUint32(dst, f.TimeoutMs)
 	if len(f.Conditions) > 0 {
@@ -195,6 +205,9 @@ func (f *Publish) appendFields(dst []byte) []byte {
 	if f.Attempt != 0 {
 		dst = binary.LittleEndian.AppendUint32(dst, f.Attempt)
 	}
+	if f.Kept.IsSet() {
+		dst = f.Kept.append(dst)
+	}
 	return dst
 }
 
@@ -212,8 +225,8 @@ func (f *Publish) parseFrom(c *cursor, flags uint8) error {
 	f.Log = c.logID()
 	f.Shard = c.u32()
 	f.Previous = c.u64()
-	ack := c.enum(uint8(AckQuorum) | passableBit | independentBit)
-	f.Ack = Ack(ack &^ (passableBit | independentBit))
+	ack := c.enum(uint8(AckQuorum) | passableBit | independentBit | keptBit)
+	f.Ack = Ack(ack &^ (passableBit | independentBit | keptBit))
 	f.Passable, f.Independent = ack&passableBit != 0, ack&independentBit != 0
 	f.TimeoutMs = c.u32()
 	f.Conditions = f.Conditions[:0]
@@ -251,6 +264,10 @@ func (f *Publish) parseFrom(c *cursor, flags uint8) error {
 	f.Attempt = 0
 	if flags&FlagAttempt != 0 {
 		f.Attempt = c.attempt()
+	}
+	f.Kept = KeptProducer{}
+	if ack&keptBit != 0 {
+		f.Kept = c.keptProducer()
 	}
 	f.Batch = c.rest()
 	return c.done()

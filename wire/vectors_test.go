@@ -234,6 +234,11 @@ func samples() []sample {
 		{"producer_state", 14, &ProducerState{Log: log, Shard: 1, Producer: 1 << 63}},
 		{"producer_last", 14, &ProducerLast{LastSequence: 41, BaseOffset: 500, Known: true}},
 		{"producer_last_unknown", 14, &ProducerLast{}},
+		{"kept_request", 14, &KeptRequest{Log: log, Shard: 1, Producer: KeptProducer{State: batch.LogID{7}, Name: "p/at/0/3"}}},
+		{"kept_request_forget", 14, &KeptRequest{Log: log, Shard: 1, Forget: true, Producer: KeptProducer{State: batch.LogID{7}}}},
+		{"publish_kept", 6, &Publish{
+			Log: log, Previous: 4, Derives: []Derive{{Op: OpAdd}}, Kept: KeptProducer{State: batch.LogID{7}, Name: "p/at/0/3"}, Batch: batch.Batch("\x01\x02\x03"),
+		}},
 		{"set_last", 15, &SetLast{Log: log, Shard: 1, ID: 1 << 63, GraceMs: 30_000, Batch: batch.Batch("\x01\x02\x03")}},
 		{"clear_last", 16, &ClearLast{Log: log, Shard: 1, ID: 1 << 63}},
 		{"read_copy", 18, &ReadCopy{Log: log, Shard: 1, Kind: CopyDigests, From: 5, Until: 1 << 40}},
@@ -448,6 +453,9 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		if body[bit] == false {
 			delete(body, bit)
 		}
+	}
+	if kept, ok := body["kept"].(map[string]any); ok && kept["name"] == "" {
+		delete(body, "kept")
 	}
 	if t == TypePublished && flags&FlagEarliest == 0 {
 		delete(body, "earliest")

@@ -91,6 +91,9 @@ func (h *Host) apply(ctx context.Context) {
 			continue
 		}
 		gone = append(gone, router.LogID(id))
+		if isCache := l.log.Keep == control.KeepNewest; isCache && l.log.Deleted && (h.cluster == nil || h.catalog.current) {
+			h.shards.NoteDeletedCache(id)
+		}
 		if c := h.cluster; c != nil {
 			c.ForgetAssignments(id, len(l.assignments), l.log.Deleted)
 		}

@@ -39,12 +39,13 @@ func (l *lane) mayForward(refused *code.Error) bool {
 	return refused != nil && refused.Code == code.NotLeader && l.conn.cannotRoute() && l.conn.srv.cfg.Peers.Dial != nil
 }
 
-// forwardProducerRequest forwards a ProducerState or ProducerClose that would follow a forwarded
-// publish, and reports whether it has taken care of the response. It ignores other frames.
+// forwardProducerRequest forwards a ProducerState, ProducerClose or KeptRequest that would follow a
+// forwarded publish, and reports whether it has taken care of the response. It ignores other frames.
 func (l *lane) forwardProducerRequest(ctx context.Context, h wire.Header, body []byte) bool {
 	var (
 		state   wire.ProducerState
 		closing wire.ProducerClose
+		kept    wire.KeptRequest
 		ref     host.Ref
 	)
 	switch {
@@ -52,6 +53,8 @@ func (l *lane) forwardProducerRequest(ctx context.Context, h wire.Header, body [
 		ref = host.Ref{Log: state.Log, Shard: state.Shard}
 	case h.Type == wire.TypeProducerClose && wire.ParseFrame(h, &closing, body) == nil:
 		ref = host.Ref{Log: closing.Log, Shard: closing.Shard}
+	case h.Type == wire.TypeKeptRequest && wire.ParseFrame(h, &kept, body) == nil:
+		ref = host.Ref{Log: kept.Log, Shard: kept.Shard}
 	default:
 		return false
 	}

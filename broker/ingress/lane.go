@@ -114,7 +114,8 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeReadCopy, wire.TypeCopyFrom, wire.TypeCopyRound, wire.TypeConnectionList, wire.TypeConnectionClose,
 		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall,
 		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery, wire.TypeFindLoss, wire.TypeAcceptLoss,
-		wire.TypeCall, wire.TypeAwaitCall, wire.TypeHoleList, wire.TypeResponseLimit, wire.TypeImport, wire.TypeCompact, wire.TypeErase:
+		wire.TypeCall, wire.TypeAwaitCall, wire.TypeHoleList, wire.TypeResponseLimit, wire.TypeImport, wire.TypeCompact, wire.TypeErase,
+		wire.TypeKeptRequest:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -176,6 +177,8 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 		return replyAsync(l, h, body, &wire.Erase{}, func(f *wire.Erase) (wire.Frame, error) { return l.erase(ctx, f) })
 	case wire.TypeProducerState:
 		return replyAsync(l, h, body, &wire.ProducerState{}, func(f *wire.ProducerState) (wire.Frame, error) { return l.producerState(ctx, f) })
+	case wire.TypeKeptRequest:
+		return replyAsync(l, h, body, &wire.KeptRequest{}, func(f *wire.KeptRequest) (wire.Frame, error) { return l.keptRequest(ctx, f) })
 	case wire.TypeProducerClose:
 		return reply(l, h, body, &wire.ProducerClose{}, l.producerClose)
 	case wire.TypeCursorList:

@@ -86,6 +86,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err := checkExternal(&f, b); err != nil {
 		return err
 	}
+	if err := l.checkKept(m, &f, b); err != nil {
+		return err
+	}
 	if err := l.mayPublishBatch(m, &f, b); err != nil {
 		return err
 	}
@@ -308,7 +311,7 @@ func (c *Config) batchLimits(features wire.Features) batch.Limits {
 // wall only if the frame has a timeout.
 func ShardPublish(f *wire.Publish, b batch.Batch, wall func() time.Time) shard.Publish {
 	p := shard.Publish{Batch: b, Previous: f.Previous, Passable: f.Passable, Attempt: f.Attempt, Level: shard.AckLevel(f.Ack)}
-	p.Independent = f.Independent
+	p.Independent, p.Kept = f.Independent, f.Kept.State
 	p.External, p.Doubt, p.Probe = f.External.IsSet(), time.Duration(f.External.DoubtMs)*time.Millisecond, f.Probe
 	p.FenceCopies = p.External && (f.Previous == wire.FenceCopies || f.Previous == wire.SlowOriginalFenceCopies)
 	p.SlowOriginal = p.External && (f.Previous == wire.SlowOriginal || f.Previous == wire.SlowOriginalFenceCopies)

@@ -107,6 +107,7 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 	filter := wire.Filter{Kind: wire.FilterExact, Value: key}
 	own := []wire.Filter{{Kind: wire.FilterPattern, Value: "device/d1/#"}}
 	keep := wire.CallSettings{KeepMs: 1000}
+	kept := wire.KeptProducer{State: id, Name: "p"}
 	deleters := "manage"
 	if owner == "d1" { // the holder of every token
 		deleters = "subscribe manage"
@@ -123,6 +124,9 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.AwaitCall{Log: id}, &wire.CallOutcome{}, writers + " consume", false},
 		{&wire.ProducerState{Log: id, Producer: 1}, &wire.ProducerLast{}, writers, false},
 		{&wire.ProducerClose{Log: id, Producer: 1}, &wire.Done{}, writers, false},
+		{&wire.KeptRequest{Log: id, Producer: kept}, &wire.ProducerLast{}, "write", false},
+		{&wire.KeptRequest{Log: id, Forget: true, Producer: wire.KeptProducer{State: id}}, &wire.ProducerLast{}, "write", false},
+		{&wire.Publish{Log: id, Kept: kept, Batch: keyedBatch(t, kept.ID(), key, "1")}, &wire.Published{}, "write", false},
 		{&wire.SetLast{Log: id, ID: 2, GraceMs: 1000, Batch: keyedBatch(t, 2, key, "1")}, &wire.Done{}, writers, true},
 		{&wire.ClearLast{Log: id, ID: 2}, &wire.Done{}, writers, false},
 		{&wire.Subscribe{Log: id, Shards: []wire.Start{{}}, Filters: []wire.Filter{filter}}, &wire.Subscribed{}, "subscribe", true},

@@ -16,6 +16,7 @@ func (c *Core) snapshot() []batch.Entry {
 	entries = append(entries, c.slots.entries()...)
 	entries = append(entries, c.dedups.entries()...)
 	entries = append(entries, c.externals.entries()...)
+	entries = append(entries, c.kept.entries()...)
 	entries = append(entries, c.schedules.entries()...)
 	entries = append(entries, c.verdicts.entries()...)
 	return append(entries, c.queue.groups.Entries()...)
@@ -28,6 +29,7 @@ func (c *Core) resetTables() {
 	c.lasts = newLasts(e, c)
 	c.schedules = newSchedules(e, c, c.queue)
 	c.externals = newExternals(e)
+	c.kept = newKeptProducers(e)
 	c.slots.reset()
 	c.verdicts.reset()
 	c.log.gens = nil
@@ -56,8 +58,8 @@ func (c *Core) Replay(b batch.Batch) error {
 	c.queue.replayCalls(b)
 	c.queue.replayDrops(b)
 	if b.HasOffsets() {
-		external := c.externals.remember(b, b.BaseOffset())
-		if id := b.ProducerID(); id != 0 && !external && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) && !c.schedules.advancedBy(b) {
+		inOwnTable := c.kept.remember(b) || c.externals.remember(b, b.BaseOffset())
+		if id := b.ProducerID(); id != 0 && !inOwnTable && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) && !c.schedules.advancedBy(b) {
 			c.producers.store(id, storedOf(b), b.BaseOffset())
 		}
 		c.dedups.remember(b)
@@ -80,6 +82,7 @@ func (c *Core) Replay(b batch.Batch) error {
 	c.log.restore(b.Sequence()+1, b.NextOffset())
 	c.log.lastAppend = max(c.log.lastAppend, b.AppendTime())
 	c.cursors.commit(c.log.mark)
+	c.kept.commit(c.log.mark)
 	c.lasts.commit(c.log.mark)
 	c.schedules.commit(c.log.mark)
 	c.slots.commit(c.log.mark)
@@ -155,6 +158,8 @@ func (c *Core) replayControl(b batch.Batch) error {
 			c.slots.staged(b, e.Batch)
 		case batch.ExternalProducer:
 			c.externals.load(e)
+		case batch.KeptProducer:
+			c.kept.load(b.Sequence(), e)
 		case batch.Dedup:
 			c.dedups.loadTexts(e)
 		case batch.DedupHashes:

@@ -25,6 +25,8 @@ type Config struct {
 	SegmentAge   time.Duration
 	MaxProducers int
 	MaxExternals int
+	// MaxKept limits the kept producers. Zero means [MaxKeptProducers].
+	MaxKept      int
 	MaxCursors   int
 	MaxLasts     int
 	MaxSchedules int
@@ -97,6 +99,9 @@ func (cfg *Config) setDefaults() {
 	}
 	if cfg.MaxExternals <= 0 {
 		cfg.MaxExternals = MaxExternalProducers
+	}
+	if cfg.MaxKept <= 0 {
+		cfg.MaxKept = MaxKeptProducers
 	}
 	if cfg.MaxCursors <= 0 {
 		cfg.MaxCursors = MaxCursors

@@ -51,9 +51,11 @@ func (c *Core) Announces(b batch.Batch) bool {
 	if err != nil {
 		return false // its replay fails
 	}
-	switch entries[0].(type) {
+	switch e := entries[0].(type) {
 	case batch.Calls, batch.Dropped, batch.ExternalProducer, batch.KafkaProducer:
 		return true
+	case batch.KeptProducer:
+		return e.Status == batch.KeptAnnounced
 	}
 	return false
 }
@@ -81,6 +83,9 @@ func (c *Core) Note() (checkpoint []batch.Batch, extra []byte) {
 	}
 	if id := c.externals.announced; id != 0 {
 		entries = append(entries, batch.ExternalProducer{ID: id})
+	}
+	if e := c.kept.announced; e.ID != 0 {
+		entries = append(entries, e)
 	}
 	checkpoint = batch.BuildCheckpoint(entries...)
 	for _, b := range checkpoint {

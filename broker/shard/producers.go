@@ -396,7 +396,7 @@ func (t *producers) followsPassed(p *Publish) bool {
 // checkFirst is step 4. It examines a batch that would otherwise be appended.
 func (t *producers) checkFirst(p *Publish) *code.Error {
 	id := p.Batch.ProducerID()
-	if _, passed := t.passed[id]; !passed || t.byID[id] != nil || p.Previous == 0 {
+	if _, passed := t.passed[id]; !passed || p.isKept() || t.byID[id] != nil || p.Previous == 0 {
 		return nil
 	}
 	return code.New(code.ProducerUnknown, "producer %x has stored nothing in the shard, but continues from sequence %d", id, p.Previous)

@@ -32,10 +32,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		c.replies.respondAfterPending(Answer{To: p.To, Err: code.New(code.Conflict, "the producer is transactional, but the batch is not")}, eff)
 		return
 	}
-	if c.externals.seenBefore(now, p, eff) {
+	if c.kept.seenBefore(p, eff) || c.externals.seenBefore(now, p, eff) {
 		return
 	}
-	if id := p.Batch.ProducerID(); id != 0 && !p.External {
+	if id := p.Batch.ProducerID(); id != 0 && !p.External && !p.isKept() {
 		if c.producers.native() >= c.producers.max && c.producers.byID[id] == nil {
 			c.producers.forgetClosed(now, len(c.producers.closed), eff)
 		}
@@ -192,7 +192,7 @@ func (c *Core) admit(p *Publish) *code.Error {
 		return code.New(code.TooLarge, "a batch of %d bytes exceeds the size limit for a cache", p.Batch.Size()).
 			With(code.DetailLimit, batch.MaxBatch-batch.MaxOrigin)
 	}
-	if err := cmp.Or(c.checkIndependent(p), c.checkReviewed(p)); err != nil {
+	if err := cmp.Or(c.kept.admit(p), c.checkIndependent(p), c.checkReviewed(p)); err != nil {
 		return err
 	}
 	return c.log.checkHeld(p.Batch)
@@ -210,6 +210,7 @@ func (c *Core) appendHashed(now int64, p *Publish, x accepted, hashes []batch.ID
 	c.log.open(now, eff)
 	c.producers.announce(now, p, eff) // after the roll, because a checkpoint would not repeat it
 	c.externals.announce(now, p, eff)
+	c.kept.announce(now, p, eff)
 	c.queue.dropUnmatched(now, p.Batch, eff)
 	c.queue.announceCalls(now, p.Batch, x.calls, eff)
 	if x.settled != nil || len(x.calls) > 0 {
@@ -224,14 +225,15 @@ func (c *Core) appendHashed(now int64, p *Publish, x accepted, hashes []batch.ID
 	if level == AckDefault {
 		level = c.cfg.Rule
 	}
-	if len(x.losers) > 0 {
-		level = AckQuorum // never acknowledged early, because a rollback would make the losers' outcomes false
+	// Never acknowledged early, because a rollback would make the losers' outcomes false, or lose a processor's effects.
+	if len(x.losers) > 0 || p.isKept() {
+		level = AckQuorum
 	}
 	e := entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: x.sums, losers: x.losers, waiting: true}
 	c.log.appendFrom(now, c.cfg.Cleanup.originOf(p), e, eff)
 	c.replies.watch(p.Deadline)
-	external := c.externals.remember(p.Batch, c.log.ceiling)
-	if id := p.Batch.ProducerID(); id != 0 && !external && !c.lasts.endedBy(p.Batch) && !c.slots.releasedBy(p.Batch) && !c.schedules.advancedBy(p.Batch) {
+	inOwnTable := c.kept.remember(p.Batch) || c.externals.remember(p.Batch, c.log.ceiling)
+	if id := p.Batch.ProducerID(); id != 0 && !inOwnTable && !c.lasts.endedBy(p.Batch) && !c.slots.releasedBy(p.Batch) && !c.schedules.advancedBy(p.Batch) {
 		c.producers.store(id, storedOf(p.Batch), c.log.ceiling)
 	}
 	c.queue.fill.appended += int64(p.Batch.Size())

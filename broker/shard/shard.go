@@ -72,6 +72,8 @@ type Publish struct {
 	Connection uint64
 	// External is set if the producer is an external one, and has proved its id; see [externals].
 	External bool
+	// Kept, unless zero, is the state cache of a kept producer that has proved its id; see [keptProducers].
+	Kept batch.LogID
 	// Doubt is the time since an external producer's first attempt, if that may be stored.
 	Doubt time.Duration
 	// Attempt, unless 0, numbers a retry instead of Doubt; see [verdicts.fence].
@@ -143,6 +145,7 @@ type Answer struct {
 
 	Outcome    *batch.Outcome // result of an AwaitCall
 	Compaction *Compaction    // result of a Compact
+	KeptLast   uint64         // result of a ReadKept
 }
 
 // Effects lists what the caller must do after a step, in this order: write, flush, respond, fan out,
@@ -302,6 +305,7 @@ type Core struct {
 
 	producers producers
 	externals externals
+	kept      keptProducers
 	verdicts  *verdicts
 	dedups    dedups
 	cursors   cursors
@@ -353,6 +357,10 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.publish(now, ev, eff)
 	case CloseProducer:
 		c.producers.retire(now, ev, eff)
+	case ReadKept:
+		c.kept.read(ev, eff)
+	case ForgetKept:
+		c.kept.forget(now, ev, eff)
 	case Written:
 		c.log.durable.written = max(c.log.durable.written, ev.Length)
 		c.commit(eff)

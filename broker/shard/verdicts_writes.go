@@ -36,7 +36,7 @@ func writeRequest(b batch.Batch) (request [12]byte) {
 // A first attempt logs nothing. The same number may come again, because a gateway needs several
 // publishes for a condition such as "If-Match: *".
 func (t *verdicts) fence(now int64, p *Publish, eff *Effects) *code.Error {
-	if p.Batch.ProducerID() == 0 || p.Probe != 0 {
+	if p.Batch.ProducerID() == 0 || p.Probe != 0 || p.isKept() { // every attempt of a kept batch is as good as another
 		return nil
 	}
 	request, attempt := writeRequest(p.Batch), p.attempt()

@@ -483,6 +483,12 @@ def read_producer_fates(c):
     return {"type": "producer_fates", "id": producer, "rows": [{"sequence": c.uvarint(), "losers": read_fates(c)} for _ in range(n)]}
 
 
+def read_kept_producer(c):
+    entry = {"type": "kept_producer", "id": c.fixed("Q"), "state": c.take(16).hex(), "status": c.fixed("B")}
+    need(entry["id"] and entry["status"] <= 3, "entry")
+    return entry | {"sequence": c.uvarint(), "base_offset": c.uvarint(), "count": c.u32(), "append_time": c.varint(), "generation": c.uvarint()}
+
+
 def read_last(c):
     entry = {"type": "last", "id": c.fixed("Q"), "grace_ms": c.u32(), "removed": read_bool(c)}
     need(entry["removed"] == (c.left() == 0), "entry")
@@ -706,7 +712,7 @@ ENTRIES[23] = lambda c: {"type": "verdict", "request": c.take(12).hex(), "outcom
 ENTRIES |= {24: read_calls, 25: read_reply, 26: read_outcomes}
 ENTRIES[27] = read_dropped
 ENTRIES[28] = read_skipped
-ENTRIES |= {29: read_dedup_hashes, 30: read_dedup_sums, 31: read_producer_fates}
+ENTRIES |= {29: read_dedup_hashes, 30: read_dedup_sums, 31: read_producer_fates, 32: read_kept_producer}
 
 
 def check_batch(raw, want):
@@ -963,7 +969,7 @@ FRAMES = {
     13: ("offsets_ok", [("shard", "I"), ("generation", "Q"), ("earliest", "Q"), ("latest", "Q"), ("append_time", "q")]),
     20: (
         "publish",
-        [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 15), ("timeout_ms", "I")]
+        [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 31), ("timeout_ms", "I")]
         + [("conditions", CONDITION, 1), ("generations", "generations", 4), ("derives", DERIVE, 2)]
         + [("family", "Q", 8), ("epoch", "H", 8), ("connection", "Q", 16)]
         + [("external", "external", 32), ("probe", "I", 64), ("attempt", "I", 128), ("batch", "rest")],
@@ -1128,6 +1134,7 @@ FRAMES |= {
     201: ("compaction", [("state", 2), ("reason", "text"), ("extent", "extent"), ("kept", "kept")]),
     202: ("erase", [("log", "log"), ("broker", "text"), ("extents", EXTENT)]),
     203: ("erased", [("pending", "text"), ("lost", "bool")]),
+    210: ("kept_request", [("log", "log"), ("shard", "I"), ("forget", "bool"), ("state", "log"), ("name", "text")]),
     120: ("find_loss", [("log", "log"), ("shard", "I"), ("after", "text")]),
     121: ("loss", [("more", "bool"), ("objects", [("name", "text"), ("from", "Q"), ("to", "Q"), ("damaged", "bool")])]),
     122: ("accept_loss", [("log", "log"), ("shard", "I"), ("objects", "addresses")]),
@@ -1350,7 +1357,15 @@ def read_body(name, flags, raw):
     c.end()
     if name in ("publish", "call"):
         out |= {key: True for key, bit in (("passable", 4), ("independent", 8)) if out["ack"] & bit}
+        if out["ack"] & 16:
+            rest = Cursor(bytes.fromhex(out["batch"]))
+            out["kept"] = {"state": rest.take(16).hex(), "name": rest.text()}
+            need(int(out["kept"]["state"], 16) and 0 < len(out["kept"]["name"].encode()) <= 1024 and rest.left(), "value")
+            out["batch"] = rest.take(rest.left()).hex()
         out["ack"] &= 3
+    if name == "kept_request":
+        out["producer"] = {key: out.pop(key) for key in ("state", "name")}
+        need(int(out["producer"]["state"], 16) and out["forget"] == (out["producer"]["name"] == ""), "value")
     if "losers" in out:
         indexes = [x["record"] for x in out["losers"]]
         need(indexes and indexes == sorted(set(indexes)) and all(x["fate"] for x in out["losers"]), "value")

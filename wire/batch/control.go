@@ -62,13 +62,14 @@ const (
 	TypeDedupHashes   EntryType = 29
 	TypeDedupSums     EntryType = 30
 	TypeProducerFates EntryType = 31
+	TypeKeptProducer  EntryType = 32
 )
 
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
 // [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer], [Schedule], [Uploaded],
-// [LocalStart], [Verdict], [Calls], [Reply], [Outcomes], [Dropped], [Skipped], [DedupHashes], [DedupSums] or
-// [ProducerFates].
+// [LocalStart], [Verdict], [Calls], [Reply], [Outcomes], [Dropped], [Skipped], [DedupHashes], [DedupSums],
+// [ProducerFates] or [KeptProducer].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -245,6 +246,8 @@ func parseEntry(c *cursor) Entry {
 		e = parseDedupSums(&in)
 	case TypeProducerFates:
 		e = parseProducerFates(&in)
+	case TypeKeptProducer:
+		e = parseKeptProducer(&in)
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

@@ -105,6 +105,11 @@ func idEntryCases() []vectorCase {
 			batch.DedupHashes{},
 			batch.DedupSums{Rows: []batch.DedupSum{{Offset: 101, Value: math.MinInt64}, {Offset: 165, Value: 5}}}),
 		stored("control_producer_fates", "the second batch of a window had two losers", producer, fates),
+		stored("control_kept_producers", "a live kept producer, and a freed one", batch.CheckpointPart{Total: 1},
+			batch.KeptProducer{ID: 9, State: batch.LogID{7}, Last: batch.Stored{Sequence: 1 << 40, BaseOffset: 100, Count: 3, AppendTime: start, Generation: 2}},
+			batch.KeptProducer{ID: 10, State: batch.LogID{8}, Status: batch.KeptFreed, Last: batch.Stored{Sequence: 5, AppendTime: start}}),
+		stored("refused_entry_kept_status", "an unknown status", batch.KeptProducer{ID: 9, Status: batch.KeptRemoved + 1}),
+		stored("refused_entry_kept_id", "no id", batch.KeptProducer{}),
 		stored("refused_entry_hashes_count", "more hashes than there are bytes", bytesEntry{batch.TypeDedupHashes, "\x00\x020123456789abcdef\x00\x00"}),
 		stored("refused_entry_hashes_any_key", "neither any key nor not", bytesEntry{batch.TypeDedupHashes, "\x02\x00"}),
 		stored("refused_entry_sums_count", "more sums than there are bytes", bytesEntry{batch.TypeDedupSums, "\x02\x02\x02"}),
@@ -132,6 +137,11 @@ func idEntryMeaning(e batch.Entry) map[string]any {
 			rows = append(rows, map[string]any{"sequence": r.Sequence, "losers": losersMeaning(r.Fates)})
 		}
 		return map[string]any{"type": "producer_fates", "id": e.ID, "rows": rows}
+	case batch.KeptProducer:
+		return map[string]any{
+			"type": "kept_producer", "id": e.ID, "state": e.State.String(), "status": e.Status, "sequence": e.Last.Sequence,
+			"base_offset": e.Last.BaseOffset, "count": e.Last.Count, "append_time": e.Last.AppendTime, "generation": e.Last.Generation,
+		}
 	}
 	return nil
 }

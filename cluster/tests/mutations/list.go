@@ -56,6 +56,7 @@ func mutations() []mutation {
 		all = append(all, part...)
 	}
 	all = append(all, fileReplacementRules()...)
+	all = append(all, keptProducerRules()...)
 	all = append(all, postgresOutboxRules()...)
 	all = append(all, sharedBatchClientRules()...)
 	all = append(all, idleRules()...)

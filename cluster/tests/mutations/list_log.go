@@ -271,9 +271,9 @@ func logRules() []mutation {
 			name: "refuse-a-duplicate-on-a-full-disk",
 			why:  "R5, S7: a retry of a stored batch needs no space.",
 			file: "broker/shard/publish.go",
-			old:  "	if id := p.Batch.ProducerID(); id != 0 && !p.External {\n",
+			old:  "	if id := p.Batch.ProducerID(); id != 0 && !p.External && !p.isKept() {\n",
 			new: "	if c.log.full {\n		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, \"full\")})\n		return\n	}\n" +
-				"	if id := p.Batch.ProducerID(); id != 0 && !p.External {\n",
+				"	if id := p.Batch.ProducerID(); id != 0 && !p.External && !p.isKept() {\n",
 
 			caught: by("broker/shard", "TestRetryOnAFullDiskIsAcknowledged"),
 		},

@@ -45,7 +45,7 @@ func independentBatchRules() []mutation {
 			name: "report-losers-with-an-early-ack",
 			why:  "A rollback would make their outcomes false.",
 			file: "broker/shard/publish.go",
-			old:  "if len(x.losers) > 0 {",
+			old:  "if len(x.losers) > 0 || p.isKept() {",
 			new:  "if false {",
 
 			caught: by("broker/shard", "TestLosersWaitForTheCommit"),

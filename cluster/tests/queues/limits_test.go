@@ -101,6 +101,7 @@ var limitsTestedElsewhere = map[string]string{
 
 	"broker/group TestDeadlinesAreBoundedAndNeverLate":           "maxDeadlineRuns",
 	"broker/shard TestGroupWaitsIfItCannotRememberMoreKeys":      "maxThrottledKeys",
+	"broker/shard TestKeptProducersHaveTheirOwnLimit":            "MaxKeptProducers",
 	"broker/shard TestExternalProducersHaveTheirOwnLimit":        "MaxExternalProducers MinExternalIdle",
 	"broker/shard TestVerdictsAreBoundedAndSpareFirstAttempts":   "maxVerdicts verdictLife minVerdictLife",
 	"gateway/internal/httpapi TestExpiredRequestIsRefused":       "requestLife",

@@ -93,7 +93,8 @@ func fromClient(e shard.Event) bool {
 	case *shard.Settle, *shard.ExtendClaims, *shard.JoinGroup, *shard.GroupCommand, *shard.Inspect,
 		*shard.OpenCursor, *shard.CommitCursors, *shard.DeleteCursor, *shard.SetLast, *shard.Trim, shard.WantKeys,
 		shard.RaisePlacement, shard.ChangePlacement, *shard.ChangeSlot, *shard.AwaitEnd, *shard.ChangeSchedule, *shard.ListSchedules,
-		*shard.Upload, *shard.ReplaceRows, *shard.AcceptLoss, *shard.AgeOut, *shard.AwaitCall, *shard.Compact:
+		*shard.Upload, *shard.ReplaceRows, *shard.AcceptLoss, *shard.AgeOut, *shard.AwaitCall, *shard.Compact,
+		shard.ReadKept, shard.ForgetKept:
 		return true
 	}
 	return false

@@ -26,6 +26,7 @@ import (
 	"margay.dev/broker/internal/tiering/tierwrite"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -69,6 +70,8 @@ type Factory struct {
 	openings atomic.Uint64 // counts shard openings in this process
 
 	compactions compaction.Budget
+
+	deletedCaches atomic.Pointer[[]batch.LogID] // see [Factory.NoteDeletedCache]; oldest first, and never modified
 }
 
 // Catalog reports how far a shard may rely on the broker's catalog. It is safe for concurrent use.

@@ -47,6 +47,8 @@ type Loop struct {
 	sharedIDs bool         // [Factory.SharedIDs] at that time
 	mode      readOnlyMode
 	sealed    *storage.CorruptError // damage that is known to be in a sealed segment
+
+	deletedCaches *[]batch.LogID // the factory's list as last applied
 }
 
 // Round is the work that a shard takes from its inbox at once. It is valid until the next one.
@@ -74,6 +76,7 @@ func (s *Loop) BeginRound(limit int) Round {
 // Step passes a round's publishes and events to the core, and then the timers that are due.
 func (s *Loop) Step(r *Round) {
 	s.sealDamaged(r.Now)
+	s.freeKeptProducers(r.Now)
 	skew := s.Skew().Microseconds()
 	for _, request := range r.publishes {
 		p := &request.Publish

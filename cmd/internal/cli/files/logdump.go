@@ -330,6 +330,8 @@ func entryName(e batch.Entry) string {
 		return "dedup_sums"
 	case batch.ProducerFates:
 		return "producer_fates"
+	case batch.KeptProducer:
+		return "kept_producer"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+
+	"margay.dev/broker/shard"
+	"margay.dev/router"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/token"
+)
+
+// mayUseKept requires the write grant on the state cache of a kept producer. It never returns NotFound, which
+// a processor would take for the deletion of its output.
+func (l *lane) mayUseKept(m *router.Map, state batch.LogID) error {
+	rl, found := m.ByID(router.LogID(state))
+	_, err := l.grantedOf(l.conn.claims.Load(), rl, found, token.Write, token.Write)
+	if refusal := code.From(err); refusal != nil && refusal.Code == code.NotFound {
+		return code.New(code.PermissionDenied, "the processor's state cache %s does not exist", state)
+	}
+	return err
+}
+
+// checkKept verifies that the client may write a batch as the kept producer that it names, if it names one.
+func (l *lane) checkKept(m *router.Map, f *wire.Publish, b batch.Batch) error {
+	if !f.Kept.IsSet() {
+		return nil
+	}
+	if f.Kept.ID() != b.ProducerID() {
+		return code.New(code.PermissionDenied, "producer id %x does not belong to the kept producer %.100q", b.ProducerID(), f.Kept.Name)
+	}
+	return l.mayUseKept(m, f.Kept.State)
+}
+
+// keptRequest reads or frees kept producers. It needs no grant on the shard's log, so that a processor can be
+// deleted after it has lost one.
+func (l *lane) keptRequest(ctx context.Context, f *wire.KeptRequest) (wire.Frame, error) {
+	m := l.conn.srv.cfg.Table.Load()
+	if info := logOf(m, f.Log); info == nil || info.Tenant != l.conn.claims.Load().Tenant {
+		return nil, l.conn.unknownLog(m)
+	}
+	if err := l.mayUseKept(m, f.Producer.State); err != nil {
+		return nil, err
+	}
+	s, refused := l.led(m, f.Log, f.Shard)
+	if refused != nil {
+		return nil, refused
+	}
+	a, err := s.Do(ctx, func(to any) shard.Event {
+		if f.Forget {
+			return shard.ForgetKept{State: f.Producer.State, To: to}
+		}
+		return shard.ReadKept{ID: f.Producer.ID(), To: to}
+	})
+	return &wire.ProducerLast{LastSequence: a.KeptLast, Known: a.KeptLast != 0}, checkRead(s, err)
+}
