@@ -77,7 +77,7 @@ var bans = []ban{
 		because: "use math/rand/v2 with an injected *rand.Rand",
 	},
 	{
-		folders: []string{"router", "broker/shard", "broker/replica", "broker/group", "client/internal/prefetch"},
+		folders: []string{"router", "broker/shard", "broker/replica", "broker/group", "client/internal/prefetch", "client/internal/process"},
 		imports: []string{"net", "net/", "os", "os/", "sync", "context"},
 		because: "a core is stepped by one goroutine and does no I/O",
 	},

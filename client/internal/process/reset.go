@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package process
+
+import "slices"
+
+// NewResetter returns an owner for a reset or a deletion, which reads no input. An operator's call takes these steps:
+//
+//  1. Run a resetter for every input shard until [Owner.Fenced]. It applies the pending effects, and marks its
+//     checkpoints. That fences the members, and blocks the shard if the call is interrupted.
+//  2. For a reset, call [Owner.DeleteStates] of any one of them for all states.
+//  3. Call [Owner.Rewind] or [Owner.Remove] of each, and run it until it has ended.
+//
+// If a resetter ends with [Restart] in step 1, start another. Any other early end fails the call.
+func NewResetter(cfg Config) *Owner {
+	o := NewOwner(cfg, nil)
+	o.resets = true
+	return o
+}
+
+// fence is [Owner.proceed] for a resetter whose effects are stored.
+func (o *Owner) fence() bool {
+	if o.phase == fenced {
+		return false
+	}
+	o.phase = fenced
+	for _, l := range o.lanes {
+		next := l.stored
+		next.Resetting = true
+		o.commit(l, next, nil, nil)
+	}
+	return true
+}
+
+// Fenced reports whether a resetter is ready for its next step.
+func (o *Owner) Fenced() bool {
+	return o.phase == fenced && o.waiting == 0 && o.outcome == nil && o.refusal == nil
+}
+
+// Destinations returns the shards in which the input shard has kept producers.
+func (o *Owner) Destinations() (all []Destination) {
+	for _, l := range o.lanes {
+		for _, out := range l.stored.Outputs {
+			all = append(all, out.To)
+		}
+	}
+	return all
+}
+
+// DeleteStates deletes keys, except reserved ones. They must fit one batch. The deletion is conditional on the checkpoints, so a
+// delayed reset cannot delete the states of a later rebuild.
+func (o *Owner) DeleteStates(keys []string) {
+	writes := make([][]Write, len(o.lanes))
+	for _, key := range keys {
+		if IsReserved([]byte(key)) {
+			continue
+		}
+		shard := o.cfg.ShardOf([]byte(key))
+		writes[shard] = append(writes[shard], Write{Key: key})
+	}
+	for shard, l := range o.lanes {
+		if len(writes[shard]) > 0 {
+			o.commit(l, l.stored, nil, writes[shard])
+		}
+	}
+}
+
+// Rewind moves the checkpoints to the start that d gives. They keep their sequences, because the destinations do.
+func (o *Owner) Rewind(d Definition) {
+	o.outcome = &End{Kind: Closed}
+	for _, l := range o.lanes {
+		next := d.First(o.cfg.Shard)
+		next.Outputs = slices.Clone(l.stored.Outputs)
+		o.commit(l, next, nil, o.unblocking(l))
+	}
+}
+
+// Remove deletes the checkpoints. The destinations must have forgotten their kept producers.
+func (o *Owner) Remove() {
+	o.outcome = &End{Kind: Closed}
+	for _, l := range o.lanes {
+		o.await(&Commit{Shard: l.shard, Writes: append(o.unblocking(l), l.replacement(nil))})
+	}
+}
+
+// unblocking returns the deletion of the blocked key, if that exists in the lane's shard.
+func (o *Owner) unblocking(l *lane) []Write {
+	key := o.keys.Blocked(o.cfg.Shard)
+	if o.blocked == nil || o.cfg.ShardOf([]byte(key)) != l.shard {
+		return nil
+	}
+	return []Write{{Key: key, Reserved: true}}
+}
