@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package clienttest tests a queue's handlers without a broker, and links no server. To test against a
+// Package clienttest tests the handlers of queues and processors without a broker, and links no server. To test against a
 // node, use [margay.dev/cluster/margaytest].
 package clienttest
 
