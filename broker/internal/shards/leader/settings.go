@@ -68,6 +68,9 @@ func (s *Shard) applySettings() {
 	if next.Cleanup != s.cfg.Cleanup {
 		s.retention.unknown.Store(0) // the scans begin again
 	}
+	if next.DedupWindow > s.cfg.DedupWindow {
+		s.core.ForgetExpiredIDs(s.Now())
+	}
 	s.cfg.Update(next)
 	s.core.Update(next)
 	s.inbox.kick() // the next turn commits by the new rule
