@@ -191,6 +191,9 @@ func (trapper) Reading(tap.Reader) {}
 
 // Intercept holds an operation in each trap that it reaches, until one of them does not let it proceed.
 func (t trapper) Intercept(e tap.Event) tap.Decision {
+	if e.Upkeep {
+		return tap.Decision{}
+	}
 	var due []*Trap
 	t.mu.Lock()
 	for _, trap := range t.traps {

@@ -20,7 +20,7 @@ const maxDelayed = 1000
 // backlog is the work that the readers have left.
 type backlog struct {
 	// lags holds each reader that is behind: for a group its messages that are ready or in flight, and otherwise
-	// the offsets after its commits. It is zero for a Kafka group that is not listed, which may have nothing to read.
+	// the offsets after its commits. It is zero for a reader that is not listed, which may have nothing to read.
 	lags    map[tap.Reader]int64
 	dueSoon int // delayed messages that are due within the horizon
 	parked  int // failed messages that are due later
@@ -61,6 +61,9 @@ func (b *backlog) describe(readers []tap.Reader) string {
 func describeReader(r tap.Reader) string {
 	if r.Kind == control.ConsumerKafka {
 		return "the Kafka group " + r.Name
+	}
+	if name, ok := r.Processor(); ok {
+		return "the processor " + name
 	}
 	return fmt.Sprintf("the %s %s of %s", r.Kind, r.Name, r.Log)
 }
@@ -115,7 +118,9 @@ func (g gauge) measure(ctx context.Context, readers []tap.Reader) (b backlog, er
 			}
 		}
 		// A Kafka group is listed only once it has committed, or while it has partitions.
-		unlisted := !listed && r.Kind == control.ConsumerKafka
+		// A processor is listed only once it has copied its position.
+		_, processor := r.Processor()
+		unlisted := !listed && (r.Kind == control.ConsumerKafka || processor)
 		if lag > 0 || unlisted {
 			b.lags[r] = lag
 		}

@@ -47,6 +47,9 @@ type Config struct {
 	Seed uint64
 	// Hold is how long a pause or a delay lasts. If it is zero, the first trial's TTLs decide.
 	Hold time.Duration
+	// MaxOutage is the longest outage that the applications must survive. Longer dedup windows do not pass in
+	// an outage. Zero is no limit.
+	MaxOutage time.Duration
 	// Settings are the node's, in the form KEY=VALUE.
 	Settings []string
 	// Dir is a new or empty directory for the logs of failed trials. The default is a temporary one.
@@ -89,6 +92,9 @@ func (c *Config) Validate() error {
 	}
 	if c.Hold < 0 || c.Hold > maxUserHold {
 		faults = append(faults, fmt.Errorf("--hold: want at most %v", maxUserHold))
+	}
+	if c.MaxOutage < 0 {
+		faults = append(faults, errors.New("--max-outage: want a positive duration, or 0 for no limit"))
 	}
 	if len(c.Apps) > maxApps || slices.ContainsFunc(c.Apps, func(app string) bool { return strings.TrimSpace(app) == "" }) {
 		faults = append(faults, fmt.Errorf("--app: want at most %d commands, none of them empty", maxApps))
@@ -152,6 +158,9 @@ func (c *Config) Arguments(at ...string) []string {
 	}
 	if c.Hold != 0 {
 		add("--hold", c.Hold.String())
+	}
+	if c.MaxOutage != 0 {
+		add("--max-outage", c.MaxOutage.String())
 	}
 	add("--set", c.Settings...)
 	add("--setup", c.Setup)

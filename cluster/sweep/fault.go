@@ -18,6 +18,8 @@ type action string
 
 const (
 	crash   action = "crash"   // drop the request or the response, and kill the process
+	outage  action = "outage"  // kill all processes, and restart them after the dedup windows have passed
+	compact action = "compact" // kill all processes, and restart them after a compaction of the write's log
 	unknown action = "unknown" // drop it, and report an unknown outcome
 	refuse  action = "refuse"  // make a Kafka client's request fail
 	pause   action = "pause"   // stop the process, and end its connections
@@ -25,21 +27,31 @@ const (
 )
 
 func parseAction(text string) (action, error) {
-	if !slices.Contains([]action{crash, unknown, refuse, pause, delay}, action(text)) {
-		return "", fmt.Errorf("fault %.40q: want crash, unknown, refuse, pause or delay", text)
+	if !slices.Contains([]action{crash, outage, compact, unknown, refuse, pause, delay}, action(text)) {
+		return "", fmt.Errorf("fault %.40q: want crash, outage, compact, unknown, refuse, pause or delay", text)
 	}
 	return action(text), nil
 }
 
 // needsApp reports whether the action would end or stop the test itself.
-func (a action) needsApp() bool { return a == crash || a == pause }
+func (a action) needsApp() bool { return a.kills() || a == pause }
 
-// suits reports whether the event's protocol permits the action.
+// kills reports whether the action makes a process restart.
+func (a action) kills() bool { return a == crash || a.stopsAll() }
+
+// stopsAll reports whether the action kills every application; see outage.go.
+func (a action) stopsAll() bool { return a == outage || a == compact }
+
+// suits reports whether the action applies to the event.
 func (a action) suits(e tap.Event) bool {
 	switch {
 	case a == refuse:
 		return e.Refusable
-	case a == unknown && e.Kafka:
+	case a == outage:
+		return len(e.IDs) > 0 || e.Effect // for other writes, it is only a crash
+	case a == compact:
+		return e.Compactable
+	case a == unknown && (e.Kafka || e.Effect):
 		return e.After // a client repeats a lost request by itself, which shows nothing
 	case a == unknown:
 		return e.CanBeUnknown()
@@ -61,12 +73,14 @@ func rules() []rule {
 	responses := []tap.Kind{tap.Publish, tap.Put, tap.Get, tap.Deliver}
 	return []rule{
 		{crash, true, writes},
+		{outage, true, writes},
 		{crash, false, settlements},
 		{crash, true, settlements},
 		{refuse, false, []tap.Kind{tap.Publish, tap.Commit}},
 		{unknown, true, []tap.Kind{tap.Publish, tap.Put, tap.Commit}},
 		{crash, false, writes},
 		{unknown, false, writes},
+		{compact, true, writes},
 		{pause, true, responses},
 		{delay, true, responses},
 	}
@@ -125,7 +139,7 @@ func parseFault(name string, apps []string) (f fault, err error) {
 		return f, err
 	}
 	if len(apps) == 0 && f.action.needsApp() {
-		return f, fmt.Errorf("a %s needs --app", verb)
+		return f, fmt.Errorf("the fault %s needs --app", verb)
 	}
 	if when, ok := strings.CutPrefix(name, "crash at "); ok {
 		if f.at, err = time.ParseDuration(when); err != nil || f.at < 0 || f.at > stepLimit {

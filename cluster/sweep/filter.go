@@ -35,7 +35,7 @@ func (c *Config) selection() (selection, error) {
 		if err != nil {
 			faults = append(faults, fmt.Errorf("--faults: %w", err))
 		} else if a.needsApp() && !s.hasApps {
-			faults = append(faults, fmt.Errorf("--faults: a %s needs --app", a))
+			faults = append(faults, fmt.Errorf("--faults: %s needs --app", a))
 		}
 		s.actions = append(s.actions, a)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/cluster/internal/tap"
 	"margay.dev/cluster/sweep/kafkatap"
+	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
@@ -32,8 +33,10 @@ type plan struct {
 // injector records the operations of a trial, and injects its fault.
 type injector struct {
 	plan
-	userHold time.Duration // zero for the default
-	timeline *timeline
+	userHold  time.Duration   // zero for the default
+	maxOutage time.Duration   // zero for no limit
+	node      control.Context // reaches the node directly; set before any command starts
+	timeline  *timeline
 	// ctx ends when the trial stops its applications. Operations then pass unobserved.
 	ctx       context.Context //nolint:containedctx // only a signal
 	cancel    context.CancelFunc
@@ -44,7 +47,8 @@ type injector struct {
 	observers []*observer // observers of the runs that have not failed
 	matches   int         // occurrences of the fault's operation so far
 	reached   bool
-	remedy    string    // a setting that would have protected the operation from the fault
+	downtime  downtime
+	remedy    string    // what would have protected the operation from the fault
 	ready     time.Time // when the --ready command succeeded; zero without one
 	busy      int       // faults, restarts and rebalances in progress
 	holding   bool      // the fault is in progress, or awaits its time
@@ -55,6 +59,7 @@ type injector struct {
 
 func newInjector(ctx context.Context, p plan, hold time.Duration, events *timeline) *injector {
 	in := &injector{plan: p, userHold: hold, timeline: events, seen: newProfile()}
+	in.downtime.written = map[string]map[tap.DedupID]bool{}
 	in.ctx, in.cancel = context.WithCancel(ctx)
 	return in
 }
@@ -139,11 +144,16 @@ func (in *injector) crashOnTime() {
 func (in *injector) record(o *observer, e tap.Event) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	if e.Upkeep {
+		in.seen.addTTLs(e) // a pause must outlast a processor's locks
+		return false
+	}
 	if in.ctx.Err() != nil {
 		in.timeline.addOperation(o.name, withDetail(e.String(), e))
 		return false
 	}
 	in.seen.add(o.program, e)
+	in.noteIDs(e)
 	in.timeline.addOperation(o.name, withDetail(fmt.Sprintf("%v #%d", e.Point, in.seen.counts[operation{o.program, e.Point}]), e))
 	o.worked = time.Now()
 	if !in.seen.work.mayBePeriodic(e) {
@@ -183,7 +193,7 @@ func protects(e tap.Event, a action) bool {
 		return true
 	}
 	// A refusal stores nothing, and no setting prevents the repeat after a restart.
-	return a != refuse && a != crash
+	return a != refuse && !a.kills()
 }
 
 func (in *injector) endFault() {
@@ -211,6 +221,14 @@ func (in *injector) inject(o *observer, e tap.Event) (d tap.Decision) {
 		o.crash()
 		d.Drop = true
 		end()
+	case outage, compact:
+		restart := in.stopAll(o)
+		go func() {
+			defer end()
+			defer restart()
+			in.changeNode(e.Log)
+		}()
+		d.Drop = true
 	case unknown:
 		d.Unknown, d.Drop = !e.Kafka, e.Kafka // a Kafka client loses the response with its connection
 		end()

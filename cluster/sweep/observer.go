@@ -35,11 +35,12 @@ type observer struct {
 	finished  bool // it has exited with success
 }
 
-// observe returns the observer of a run that is about to start.
+// observe returns the observer of a run that is about to start. It waits while a fault keeps all applications down.
 func (in *injector) observe(name string, program int, box *sandbox) *observer {
 	o := &observer{in: in, name: name, program: program, box: box, started: make(chan struct{}), readers: map[tap.Reader]bool{}}
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	in.awaitRestart()
 	in.observers = append(in.observers, o)
 	return o
 }

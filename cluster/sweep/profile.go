@@ -78,6 +78,10 @@ func (p *profile) add(program int, e tap.Event) {
 			p.suited[fault{action: r.action, operation: op}] = true
 		}
 	}
+	p.addTTLs(e)
+}
+
+func (p *profile) addTTLs(e tap.Event) {
 	for _, ttl := range e.TTLs {
 		if ttl > maxHold { // holding for less would only cost time
 			continue

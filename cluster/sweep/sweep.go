@@ -64,7 +64,7 @@ type Trial struct {
 	// Reason says why it failed or was skipped, and Output is the end of the failed command's output.
 	Reason string `json:"reason,omitempty"`
 	Output string `json:"output,omitempty"`
-	// Advice names a client's setting that may prevent the failure.
+	// Advice explains the failure, or names a client's setting that may prevent it.
 	Advice string `json:"advice,omitempty"`
 	// Exits lists the exits of the first run that the sweep has not caused.
 	Exits []Exit `json:"exits,omitempty"`

@@ -59,7 +59,7 @@ type result struct {
 	dir     string
 	seen    *profile
 	reached bool   // the fault was injected
-	remedy  string // a client's setting that would have protected it from the fault
+	remedy  string // what would have protected the application from the fault
 	exits   []Exit
 	failure *failure // nil if the test and the check have passed
 }
@@ -83,7 +83,7 @@ func (r *result) judge(known *profile) (verdict, reason string) {
 // It may be waiting for the lease of a crashed process, or for its own, whose outcome was unknown.
 func (r *result) mayAwaitLease(p plan) bool {
 	failed := r.failure != nil && r.reached && !r.failure.timedOut
-	return failed && p.known.leaseTTL > 0 && (p.fault.action == crash || p.fault.action == unknown || p.fault.action == refuse)
+	return failed && p.known.leaseTTL > 0 && (p.fault.action.kills() || p.fault.action == unknown || p.fault.action == refuse)
 }
 
 // trial is one run of the test.
@@ -121,6 +121,7 @@ func runTrial(ctx context.Context, cfg *Config, dir string, p plan) (r result, e
 		return r, err
 	}
 	defer t.node.Kill() //nolint:errcheck // an earlier end is reported below
+	t.injector.node, t.injector.maxOutage = t.context, cfg.MaxOutage
 	if cfg.KafkaPort != 0 {
 		stop, err := t.serveKafkaPort(ctx)
 		if err != nil {
@@ -141,6 +142,9 @@ func runTrial(ctx context.Context, cfg *Config, dir string, p plan) (r result, e
 	err = t.judge(ctx, t.exercise(ctx))
 	if !t.node.Alive() {
 		return r, fmt.Errorf("the node ended with %v%s", t.node.Wait(), tempnode.Place{Dir: dir}.LastWords())
+	}
+	if err := t.injector.downtime.err; err != nil {
+		return r, err
 	}
 	r = result{dir: dir, seen: t.injector.seen, reached: t.injector.reached, remedy: t.injector.remedy}
 	for _, a := range t.apps {

@@ -54,6 +54,9 @@ func (w worker) run() error {
 		<-ctx.Done()
 		return nil
 	}
+	if w.has("counts") {
+		return w.count(ctx, restarted)
+	}
 	if w.has("leads") {
 		return lead(ctx)
 	}

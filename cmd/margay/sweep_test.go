@@ -107,6 +107,7 @@ func TestSweepRefusesBadInput(t *testing.T) {
 		"--at|crash after put k|--|true", "--at|delay before put k|--|true", "--at|unknown after ack q|--|true",
 		"--at|delay after put k #0|--|true", "--at|delay after put k/1|--|true", "--app|true|--at|crash at 1s in app 2|--|true",
 		"--faults|kill|--|true", "--faults|crash|--|true", "--operations|fetch|--|true", "--ready|true|--|true",
+		"--max-outage|-1s|--|true", "--faults|outage|--|true", "--app|true|--at|outage before put k|--|true",
 		"--kafka-port|65536|--|true", "--faults|delay|--at|delay after put k|--|true", "--at|refuse before put k|--|true",
 	} {
 		if got := h.run("", strings.FieldsFunc("cluster|sweep|"+args, func(r rune) bool { return r == '|' })...); got.code != 2 {

@@ -102,6 +102,15 @@ type Event struct {
 	Alias string
 	// TTLs lists the distinct TTLs of a write's records.
 	TTLs []time.Duration
+	// IDs lists the dedup ids of a write's records.
+	IDs []DedupID
+	// Compactable is set for a write to a cache or a queue on disk.
+	Compactable bool
+	// Effect is set for the write of a processor's effects.
+	Effect bool
+	// Upkeep is set for what a processor does on a timer, such as the renewal of its locks. It is no operation
+	// of the application, so an observer must not count it.
+	Upkeep bool
 	// Kafka is set for a Kafka client's operation.
 	Kafka bool
 	// Refusable is set if the tap can make the request fail.
@@ -114,6 +123,9 @@ type Event struct {
 	Remedy string
 }
 
+// DedupID is what makes a record of a log the duplicate of another.
+type DedupID struct{ ID, Key string }
+
 // CanBeUnknown reports whether the client can be given an error of the class unknown. Kafka has no such error.
 func (e Event) CanBeUnknown() bool { return !e.Kafka && (e.Kind == Publish || e.Kind == Put) }
 
@@ -122,6 +134,7 @@ type Decision struct {
 	// Drop discards the request or the response, and ends its connection.
 	Drop bool
 	// Unknown discards it, and reports an unknown outcome. It requires [Event.CanBeUnknown].
+	// For an [Event.Effect], it is the same as Drop.
 	Unknown bool
 	// Refuse makes the request fail without an effect. It requires [Event.Refusable].
 	Refuse bool
@@ -129,11 +142,11 @@ type Decision struct {
 	Until <-chan struct{}
 }
 
-// Reader is a consumer group, a durable subscription or a Kafka group. The zero value is a reader without
-// a stored position.
+// Reader is a consumer group, a durable subscription, a processor or a Kafka group. The zero value is a reader
+// without a stored position.
 type Reader struct {
 	Kind string // as in control.ConsumerLag
-	Log  string // empty for a Kafka group, which may read several
+	Log  string // empty for a Kafka group, which may read several, and for a processor
 	Name string
 }
 

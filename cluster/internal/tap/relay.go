@@ -45,7 +45,13 @@ type relay struct {
 
 	mu      sync.Mutex
 	pending map[uint64]request // the operations that await their response, by correlation id
-	reads   string             // the log that the lane subscribes to, watches or consumes
+	reads   reading
+}
+
+// reading is what a lane subscribes to, watches or consumes.
+type reading struct {
+	log       string
+	processor bool // the lane only copies a processor's position to its cursor
 }
 
 func (r *relay) run(ctx context.Context) {

@@ -15,15 +15,17 @@ import (
 
 // logInfo is what a tap knows of a log.
 type logInfo struct {
-	name       string
-	cache      bool
-	defaultTTL time.Duration
+	name        string
+	cache       bool
+	compactable bool
+	defaultTTL  time.Duration
 }
 
 // request is an operation that the application has sent.
 type request struct {
 	Event
 	write        *wire.Publish // nil unless it is a publish or a put
+	member       Reader        // the processor whose member the write renews, if it does
 	hideResponse bool          // its outcome is to be reported as unknown
 }
 
@@ -42,10 +44,13 @@ func (r *relay) passRequest(ctx context.Context, f frame) error {
 		return f.writeTo(r.up)
 	}
 	req.Detail = describe(f)
+	if req.member != (Reader{}) { // an instance that owns no shard yet may take one over
+		r.tap.cfg.Observer.Reading(req.member)
+	}
 	if r.tap.takeUnknown(req.write) {
 		return unknownOutcome(f.Corr, req.write).writeTo(r.down)
 	}
-	decision := r.tap.cfg.Observer.Intercept(req.Event)
+	decision := r.tap.intercept(req.Event)
 	switch {
 	case decision.Drop:
 		return errDropped
@@ -93,13 +98,16 @@ func (r *relay) noteReader(f frame) {
 	default:
 		return
 	}
+	_, processor := reader.Processor()
 	r.mu.Lock()
-	r.reads = log
+	r.reads = reading{log: log, processor: processor}
 	r.mu.Unlock()
-	r.tap.cfg.Observer.Reading(reader)
+	if !processor { // its member's key has announced it
+		r.tap.cfg.Observer.Reading(reader)
+	}
 }
 
-func (r *relay) logRead() string {
+func (r *relay) reading() reading {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.reads
@@ -116,28 +124,31 @@ func (r *relay) operation(f frame) (request, bool) {
 		await   wire.AwaitCall
 		settle  wire.Settle
 	)
-	before := func(kind Kind, log string) (request, bool) {
-		return request{Kind: kind, Log: log, Shard: AnyShard}, true
-	}
+	req := request{Kind: Get, Shard: AnyShard}
 	switch {
 	case f.parse(&publish):
 		return r.tap.writeOperation(&publish)
 	case f.parse(&call):
 		return r.tap.writeOperation(&call.Publish)
 	case f.parse(&get):
-		return before(Get, r.tap.log(get.Log).name)
+		req.Log = r.tap.log(get.Log).name
+		req.Upkeep = !slices.ContainsFunc(get.Keys, isUnreserved)
 	case f.parse(&newest):
-		return before(Get, r.tap.log(newest.Log).name)
+		req.Log = r.tap.log(newest.Log).name
 	case f.parse(&list):
-		return before(Get, r.tap.log(list.Log).name)
+		req.Log = r.tap.log(list.Log).name
+		req.Upkeep = batch.IsReserved(list.Filter.Value)
 	case f.parse(&await):
-		return before(Get, r.tap.log(await.Log).name)
+		req.Log = r.tap.log(await.Log).name
 	case f.parse(&settle) && slices.ContainsFunc(settle.Runs, acknowledges):
-		return before(Ack, r.logRead())
+		req.Kind, req.Log = Ack, r.reading().log
 	case f.Type == wire.TypeCommit:
-		return before(Commit, r.logRead())
+		reading := r.reading()
+		req.Kind, req.Log, req.Upkeep = Commit, reading.log, reading.processor
+	default:
+		return request{}, false
 	}
-	return request{}, false
+	return req, true
 }
 
 func acknowledges(run wire.SettleRun) bool { return run.Op == wire.SettleAck || run.Op.Replies() }
@@ -152,10 +163,19 @@ func (t *Tap) writeOperation(p *wire.Publish) (request, bool) {
 	if log.cache {
 		req.Kind = Put
 	}
+	req.Compactable, req.Effect = log.compactable, p.Kept.IsSet()
+	req.Upkeep = log.cache // until a record has an application's key
+	for r := range p.Batch.DedupIDs() {
+		req.IDs = append(req.IDs, DedupID{string(r.ID), string(r.Key)})
+	}
 	var meta batch.Meta
 	for metas := p.Batch.Metas(); ; {
 		if more, _ := metas.Next(&meta); !more { // the batch has been checked
 			return req, true
+		}
+		req.Upkeep = req.Upkeep && batch.IsReserved(meta.Key)
+		if req.Upkeep && req.member == (Reader{}) {
+			req.member = processorOf(meta.Key)
 		}
 		if ttl := cmp.Or(meta.TTL, log.defaultTTL); ttl > 0 && !slices.Contains(req.TTLs, ttl) {
 			req.TTLs = append(req.TTLs, ttl)

@@ -15,8 +15,9 @@ func (r *relay) passResponse(ctx context.Context, f frame) error {
 		return nil
 	}
 	if shard, ok := shardOf(f); ok && isDelivery(f.Type) {
-		point := Point{After: true, Kind: Deliver, Log: r.logRead(), Shard: int(shard)}
-		decision := r.tap.cfg.Observer.Intercept(Event{Point: point, Detail: describe(f)})
+		reading := r.reading()
+		point := Point{After: true, Kind: Deliver, Log: reading.log, Shard: int(shard)}
+		decision := r.tap.intercept(Event{Point: point, Detail: describe(f), Upkeep: reading.processor})
 		if decision.Drop {
 			return errDropped
 		}
@@ -43,7 +44,7 @@ func (r *relay) passResponse(ctx context.Context, f frame) error {
 	}
 	req.After = true
 	req.Detail += describeResult(f)
-	decision := r.tap.cfg.Observer.Intercept(req.Event)
+	decision := r.tap.intercept(req.Event)
 	switch {
 	case decision.Drop:
 		return errDropped
@@ -88,7 +89,8 @@ func (t *Tap) readRoutes(f frame) frame {
 		t.mu.Lock()
 		t.logs[info.Log] = logInfo{
 			name: ShortName(info.Name), cache: info.Keep == wire.KeepNewest,
-			defaultTTL: time.Duration(info.DefaultTTL) * time.Microsecond,
+			compactable: info.Keep != wire.KeepAll && info.Storage != wire.StorageMemory,
+			defaultTTL:  time.Duration(info.DefaultTTL) * time.Microsecond,
 		}
 		t.mu.Unlock()
 		for i := range info.Shards {

@@ -28,6 +28,16 @@ const (
 	ownCorrelation = math.MaxUint64
 )
 
+// intercept asks the observer. A shard never forgets the producer of a processor's effects, so their only
+// unknown outcome is a lost connection.
+func (t *Tap) intercept(e Event) Decision {
+	d := t.cfg.Observer.Intercept(e)
+	if d.Unknown && e.Effect {
+		return Decision{Drop: true}
+	}
+	return d
+}
+
 // producerShard identifies one line of batches.
 type producerShard struct {
 	log      batch.LogID

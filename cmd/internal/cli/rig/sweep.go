@@ -32,8 +32,9 @@ func (a *app) sweepCommand() *cobra.Command {
 		Use:   "sweep [flags] -- TEST...",
 		Short: "Run your test with one fault at each operation of your application",
 		Long: `Run TEST against a new node, and record each publish, put, get, delivery, ack and commit of the
-applications. Then repeat it with one fault at each: a crash, an unknown outcome, a refusal, a pause
-or a delay. The exit code is 1 unless the test and the check pass every time, and the consumers catch up.
+applications. Then repeat it with one fault at each: a crash, an outage that outlasts the dedup
+windows, a compaction, an unknown outcome, a refusal, a pause or a delay. The exit code is 1 unless
+the test and the check pass every time, and the consumers catch up.
 
 The commands find the node in the context file $MARGAY_CONTEXT, over HTTP at $CHAOS_GATEWAY with the
 key $CHAOS_API_KEY, or at $KAFKA_BROKERS. $CHAOS_DIR is an empty directory for each trial. Other
@@ -67,13 +68,14 @@ See docs/guide/testing.md.`,
 	flags.StringVar(&cfg.Check, "check", "", "shell command that judges each trial, after the applications have stopped")
 	flags.StringVar(&cfg.Ready, "ready", "", "shell command that succeeds once the applications have started; it is repeated until then")
 	flags.Uint16Var(&cfg.KafkaPort, "kafka-port", 0, "also serve Kafka clients at this port of localhost, for commands with a fixed address")
-	flags.StringSliceVar(&cfg.Faults, "faults", nil, "inject only these faults: crash, unknown, refuse, pause, delay (default all)")
+	flags.StringSliceVar(&cfg.Faults, "faults", nil, "inject only these faults: crash, outage, compact, unknown, refuse, pause, delay (default all)")
 	flags.StringSliceVar(&cfg.Operations, "operations", nil, "inject faults only at these operations, each with an optional log, such as 'commit,publish audit' (default all)")
 	flags.BoolVar(&cfg.FailFast, "fail-fast", false, "stop at the first failed trial")
 	flags.StringArrayVar(&cfg.At, "at", nil, "inject only this fault, such as 'crash before ack mail #2'; may be repeated")
 	flags.Float64Var(&minutes, "minutes", 2, "how long to try further occurrences, up to 120; the first pass always completes")
 	flags.Uint64Var(&cfg.Seed, "seed", 0, "selects the further occurrences (default random)")
 	flags.DurationVar(&cfg.Hold, "hold", 0, "length of a pause or a delay (default: a second more than the longest TTL up to 30s, and at least 2s)")
+	flags.DurationVar(&cfg.MaxOutage, "max-outage", 0, "longest outage that the applications must survive; longer dedup windows outlast it (default: no limit)")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for the node, as KEY=VALUE; may be repeated")
 	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs of failed trials (default: a temporary one)")
 	flags.StringVar(&junitFile, "junit", "", junitUsage)
