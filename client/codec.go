@@ -125,15 +125,16 @@ func validate[T any](v *T) error {
 	target := any(v)
 	// A pointer to a pointer or to an interface has no methods. Other types stay behind v, which saves a copy.
 	if kind := reflect.TypeFor[T]().Kind(); kind == reflect.Pointer || kind == reflect.Interface {
-		if reflect.ValueOf(v).Elem().IsNil() {
-			return nil
-		}
 		target = *v
 	}
-	if checked, ok := target.(interface{ Validate() error }); ok {
-		return checked.Validate()
+	checked, ok := target.(interface{ Validate() error })
+	if !ok {
+		return nil
 	}
-	return nil
+	if p := reflect.ValueOf(target); p.Kind() == reflect.Pointer && p.IsNil() {
+		return nil
+	}
+	return checked.Validate()
 }
 
 // badValue returns an [ErrBadValue]. Its message may quote the value.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/client/internal/routing"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
 )
@@ -54,7 +55,7 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 	if err != nil {
 		return nil, err
 	}
-	g.log = r.info.Log
+	g.log, g.onCache = r.info.Log, r.info.Keep == wire.KeepNewest
 	for i := range r.info.Shards {
 		g.addShard(isAdded(r.info, uint32(i)))
 	}

@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"reflect"
@@ -29,7 +28,9 @@ func GracePeriod(d time.Duration) ConsumeOption {
 //
 //	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 //	defer stop()
-//	return c.Queue("emails").Work(ctx, "mailers", client.JSON(send), client.Concurrency(8))
+//	return c.Queue("emails").Work(ctx, "mailers", send, client.Concurrency(8))
+//
+// [QueueOf.Work] also decodes the jobs.
 //
 // When ctx ends, Work releases the prefetched jobs, and lets the running ones finish. A handler's context
 // has the values of ctx, but ends only after the [GracePeriod], at the [TimeLimit], or with its claim. Work
@@ -119,22 +120,29 @@ func (g *Consumer) endedBy() error {
 	return orNil(g.err)
 }
 
-// JSON returns a handler that decodes the message's value with [json.Unmarshal], and calls fn. If the value
-// does not decode, the message is rejected at once, and the dead letter has the decoder's message.
+// JSON returns a handler that decodes the message's value with [encoding/json], and calls fn. It is
+// [QueueOf.Handler] without a handle, and treats bad values and a cache's tombstones in the same way.
 func JSON[T any](fn func(ctx context.Context, m *Message, value T) error) Handler {
+	return coder[T]{}.handler(fn)
+}
+
+func (c coder[T]) handler(fn func(context.Context, *Message, T) error) Handler {
 	if fn == nil {
 		return nil // Work and Handle refuse it before any attempt fails
 	}
 	return func(ctx context.Context, m *Message) error {
+		if m.Value == nil && !isPointer[T]() && m.g != nil && m.g.onCache {
+			return nil // deletions and expiries are routine, and would fill the dead letters
+		}
 		var value T
-		if err := json.Unmarshal(m.Value, &value); err != nil {
-			return RejectMessage(&decodeError{err, reflect.TypeFor[T]()})
+		if err := c.decode(m.Value, &value); err != nil {
+			return RejectMessage(&decodeError{err.Unwrap(), reflect.TypeFor[T]()})
 		}
 		return fn(ctx, m, value)
 	}
 }
 
-// decodeError is the failure of [JSON] to decode a value.
+// decodeError is the reason for which a typed handler rejects a value.
 type decodeError struct {
 	err  error
 	into reflect.Type

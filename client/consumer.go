@@ -46,6 +46,8 @@ type Consumer struct {
 	log   batch.LogID
 	cfg   consumeConfig
 
+	onCache bool // the log keeps only the newest record of each key
+
 	callbacks callbacks
 
 	ctx    context.Context //nolint:containedctx // the lifetime of the consumer, ended by Close

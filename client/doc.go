@@ -2,9 +2,15 @@
 
 // Package client is the Go client for Margay. It reads and writes logs in three ways:
 //
-//   - As a stream, with [Client.Publisher] and [Client.Subscribe].
-//   - As a cache of the latest value per key, with [Client.Cache]. [Cache.WithLock] uses a key as a lock.
-//   - As a work queue with consumer groups, with [Client.Queue]. [Queue.Work] runs a worker.
+//   - As a stream, with [Client.StreamOf] and [Client.Subscribe].
+//   - As a cache of the latest value per key, with [Client.CacheOf].
+//   - As a work queue with consumer groups, with [Client.QueueOf]. [QueueOf.Work] runs a worker.
+//
+// [StreamOf.Process] combines them: it reads a stream, keeps state in a cache, and writes to other
+// logs, exactly once.
+//
+// Those typed handles encode values as JSON, or with a [Codec]. [Client.Publisher], [Client.Cache] and
+// [Client.Queue] take bytes, and have the remaining calls, such as batches, counters, locks and groups.
 //
 // To create logs or change their settings, use [margay.dev/client/admin]. To publish as part of a
 // Postgres transaction, use [margay.dev/client/outbox]. To test a handler, use

@@ -32,6 +32,89 @@ func Example() {
 	// Prints: stored at offset 0
 }
 
+// Publish a typed value, and decode it in a subscription.
+func ExampleStreamOf() {
+	ctx := context.Background()
+	c, err := client.ConnectNamed(ctx, "local")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
+	type Order struct{ Cents int }
+	orders := c.StreamOf[Order]("orders")
+	if _, err := orders.Publish(ctx, "42", Order{Cents: 1250}); err != nil {
+		log.Fatal(err)
+	}
+	s, err := c.Subscribe(ctx, orders.Name(), client.FromEarliest(), client.UntilMark())
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer s.Close()
+	for rec, err := range s.Records(ctx) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(orders.Decode(rec.Value))
+	}
+	// Prints: {1250} <nil>
+}
+
+// Push a typed job, and run a worker until it has the job.
+func ExampleQueueOf() {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	c, err := client.ConnectNamed(ctx, "local")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
+	type Shipment struct{ City string }
+	shipments := c.QueueOf[Shipment]("orders")
+	if _, err := shipments.Push(ctx, "42", Shipment{City: "Quito"}); err != nil {
+		log.Fatal(err)
+	}
+	err = shipments.Work(ctx, "shipping", func(_ context.Context, m *client.Message, s Shipment) error {
+		fmt.Printf("order %s goes to %s\n", m.Key, s.City)
+		stop() // a service would stop at a signal
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Prints: order 42 goes to Quito
+}
+
+// Change a key's value without losing a concurrent change.
+func ExampleCacheOf_Update() {
+	ctx := context.Background()
+	c, err := client.ConnectNamed(ctx, "local")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
+	type Order struct{ Items []string }
+	orders := c.CacheOf[Order]("orders")
+	for _, item := range []string{"hat", "scarf"} {
+		_, err := orders.Update(ctx, "42", func(o *Order, _ bool) error {
+			o.Items = append(o.Items, item)
+			return nil
+		})
+		if err != nil {
+			log.Fatal(err)
+		}
+	}
+	for item, err := range orders.List(ctx) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(item.Key, item.Value.Items)
+	}
+	// Prints: 42 [hat scarf]
+}
+
 // Publish many records without waiting for each, then flush.
 func ExamplePublisher_PublishAsync() {
 	ctx := context.Background()

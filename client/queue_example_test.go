@@ -74,7 +74,7 @@ func ExampleConsumer_Messages() {
 }
 
 // Process eight messages at a time. On SIGTERM, finish those in progress and release the rest.
-func ExampleQueue_Work() {
+func ExampleQueueOf_Work() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -94,7 +94,7 @@ func ExampleQueue_Work() {
 		}
 		return err // nil acks the message; an error or panic nacks it
 	}
-	if err := c.Queue("emails").Work(ctx, "mailers", client.JSON(mail), client.Concurrency(8)); err != nil {
+	if err := c.QueueOf[Email]("emails").Work(ctx, "mailers", mail, client.Concurrency(8)); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -82,6 +82,23 @@ func (q *QueueOf[T]) Push(ctx context.Context, key string, job T, opts ...Record
 	return q.store(ctx, q.queue, key, job, opts)
 }
 
+// Work runs a worker until ctx ends, and calls fn for each decoded job. [Queue.Work] describes the worker, and
+// [QueueOf.Handler] the jobs that do not reach fn.
+//
+//	return c.QueueOf[Email]("emails").Work(ctx, "mailers", send, client.Concurrency(8))
+func (q *QueueOf[T]) Work(ctx context.Context, group string, fn func(ctx context.Context, m *Message, job T) error, opts ...ConsumeOption) error {
+	return q.queue.Work(ctx, group, q.handler(fn), opts...)
+}
+
+// Handler returns the [Handler] that [QueueOf.Work] runs, for use with a middleware or [Consumer.Handle].
+//
+// A job with a bad value, as [ErrBadValue] defines it, becomes a dead letter at once, with the cause as its
+// reason. If the log is a cache, its deletions and expiries are acked without a call of fn. To receive
+// those, make T a pointer type: fn then gets nil.
+func (q *QueueOf[T]) Handler(fn func(ctx context.Context, m *Message, job T) error) Handler {
+	return q.handler(fn)
+}
+
 // CacheOf is a [Cache] whose values have the type T. It is safe for concurrent use and need not be closed.
 // For counters, locks and the other calls, use [Client.Cache] with the same name.
 type CacheOf[T any] struct {

@@ -68,6 +68,7 @@ func mutations() []mutation {
 	all = append(all, storedContextRules()...)
 	all = append(all, storedIngressRules()...)
 	all = append(all, lockRules()...)
+	all = append(all, typedHandleRules()...)
 	all = append(all, storedElectionRules()...)
 	all = append(all, stuckRules()...)
 	all = append(all, peerStallRules()...)
