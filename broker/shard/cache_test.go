@@ -265,9 +265,8 @@ func TestExpiredKeysOnlyDelayANewKey(t *testing.T) {
 	want(1, code.TooMany)
 	l.now += 2 * time.Second.Microseconds()
 	want(5, code.TooMany)
-	l.step(shard.Time{})
 	want(4, code.Overloaded)
-	l.flush()
+	l.step(shard.Time{}) // the tombstones make space before they commit
 	l.setExpiring("new", 4, time.Hour)
 	l.flush()
 	l.wantValue("new3", "1")

@@ -33,12 +33,15 @@ type decision struct {
 	dependsOn    uint64 // offset after the last record that a loser depends on
 	readsControl bool   // the outcome depends on control batches, which take no offsets
 
-	seed  maphash.Seed // for byKey
+	seed  maphash.Seed // for byKey and unfitKeys
 	byID  winnerIndex  // the winner with each pair of id and key
 	byKey winnerIndex  // the newest winner with each key; filled only if a check reads keys
 
 	freeKeys int // number of keys that the cache can still take; negative if it is over its limit
-	unfit    int // number of records whose keys did not fit
+	excess   int // number of keys that must go before all new keys fit
+
+	unfitKeys winnerIndex // the first loser with each key that did not fit
+	unfit     int         // number of those keys
 }
 
 // candidate is what a [decision] knows of a record.
@@ -116,7 +119,7 @@ func (d *decision) decide(eff *Effects) *code.Error {
 		return err
 	}
 	var err *code.Error
-	if d.freeKeys, err = c.keys.free(); err != nil {
+	if d.freeKeys, err = c.keys.free(p.Batch.Count()); err != nil {
 		return err
 	}
 	checks := checks{limitsKeys: p.Batch.Count() > d.freeKeys, needsGroup: c.queue.refusesUnmatched()}
@@ -156,7 +159,7 @@ func (d *decision) decideRecord(i int, want *Condition, checks checks) {
 		}
 	}
 	if checks.tracksKeys && r.key != nil {
-		keyCell = d.cellOfKey(r.key)
+		keyCell = d.cellOfKey(&d.byKey, r.key)
 	}
 	if want != nil { // its record has a key
 		if have := d.version(i, *keyCell); !c.log.satisfies(have, *want) {
@@ -169,13 +172,9 @@ func (d *decision) decideRecord(i int, want *Condition, checks checks) {
 		d.lose(Loser{Record: uint8(i), Fate: batch.FateUnmatched})
 		return
 	}
-	if checks.limitsKeys && keyCell != nil && d.addsKey(r, *keyCell) {
-		if d.freeKeys <= 0 {
-			d.unfit++
-			d.lose(d.tooManyKeys(i))
-			return
-		}
-		d.freeKeys--
+	if checks.limitsKeys && keyCell != nil && !d.countKey(i, *keyCell) {
+		d.lose(d.tooManyKeys(i))
+		return
 	}
 	// Only a winner affects later records.
 	if idCell != nil {
@@ -213,7 +212,7 @@ func (d *decision) checkUnfit() *code.Error {
 			words[x.Record/64] |= 1 << (x.Record % 64)
 		}
 	}
-	err := k.checkShortage(d.now, d.unfit-d.freeKeys, uint64(first.Record))
+	err := k.checkShortage(d.now, d.excess, uint64(first.Record))
 	if err != nil && k.listsRefused(d.now, err) {
 		err.Details.Refused = code.IndexesOf(words)
 	}
@@ -239,15 +238,30 @@ func (d *decision) loggedVersion(i int) uint64 {
 	return version
 }
 
-// addsKey reports whether a record would add a key to the cache. winner is the key's cell.
-func (d *decision) addsKey(r *candidate, winner uint16) bool {
-	if r.deletes {
+// countKey counts the key that record i adds or deletes, and reports whether the record fits. winner is the key's cell.
+func (d *decision) countKey(i int, winner uint16) (fits bool) {
+	k, r := d.core.keys, &d.records[i]
+	var existed bool
+	if winner != 0 {
+		existed = !d.records[winner-1].deletes
+	} else {
+		existed = !k.lacks(r.key)
+	}
+	switch growth := growthOf(existed, !r.deletes); {
+	case growth < 0:
+		d.freeKeys += k.freedBy(1)
+	case growth == 0:
+	case k.fits(r.key, d.freeKeys):
+		d.freeKeys--
+	default:
+		if cell := d.cellOfKey(&d.unfitKeys, r.key); *cell == 0 {
+			*cell = uint16(i) + 1
+			d.unfit++
+		}
+		d.excess = max(d.excess, d.unfit-d.freeKeys)
 		return false
 	}
-	if winner != 0 {
-		return d.records[winner-1].deletes
-	}
-	return d.core.keys.lacks(r.key)
+	return true
 }
 
 // offsetOf returns the offset that the winner in a cell will get. [Core.Step] has appended any skip already.
@@ -265,10 +279,10 @@ func (d *decision) cellOfID(hash *batch.IDHash) *uint16 {
 	}
 }
 
-// cellOfKey returns the cell of the newest winner with a key, or else the empty cell for it.
-func (d *decision) cellOfKey(key []byte) *uint16 {
+// cellOfKey returns the cell of a table's record with a key, or else the empty cell for it.
+func (d *decision) cellOfKey(table *winnerIndex, key []byte) *uint16 {
 	for h := maphash.Bytes(d.seed, key); ; h++ {
-		cell := &d.byKey[h%uint64(len(d.byKey))]
+		cell := &table[h%uint64(len(table))]
 		if *cell == 0 || bytes.Equal(d.records[*cell-1].key, key) {
 			return cell
 		}

@@ -138,24 +138,25 @@ func (k *keys) commit(mark, ceiling uint64) {
 	if !k.following() {
 		return
 	}
-	for _, p := range k.pending.commit(mark) {
-		if k.index == nil {
+	committed := k.pending.commit(mark)
+	if k.index == nil {
+		for _, p := range committed {
 			k.since[p.key] = p
-		} else {
-			p.apply(k.index)
 		}
+		return
 	}
-	if k.index != nil {
-		k.index.SetAsOf(mark, ceiling)
-	}
+	applyBatches(k.index, committed)
+	k.index.SetAsOf(mark, ceiling)
 }
 
 // adopt installs the built index and applies the keys committed since the build began.
 func (k *keys) adopt(mark, ceiling uint64) {
 	x := k.build.Index
+	w := x.Write()
 	for _, p := range k.since {
-		p.apply(x)
+		p.apply(w)
 	}
+	w.Close()
 	x.SetAsOf(mark, ceiling)
 	k.index, k.build, k.since = x, nil, nil
 	k.started()

@@ -13,15 +13,29 @@ type pendingKey struct {
 	entry keyindex.Entry
 	gone  bool // a tombstone
 	moved bool // relocated by compaction
+	adds  int8 // change of the number of keys: -1, 0 or 1; see [pendingKeys.countGrowth]
 	prev  int  // number of the pending record that this one hides; -1 for none
 }
 
-func (p *pendingKey) apply(x *keyindex.Index) {
+func (p *pendingKey) apply(w keyindex.Writer) {
 	if p.gone {
-		x.SetTombstone(p.key, p.entry)
+		w.SetTombstone(p.key, p.entry)
 		return
 	}
-	x.Set(p.key, p.entry)
+	w.Set(p.key, p.entry)
+}
+
+// applyBatches applies committed changes to the index, one batch at a time. A get of several keys must see all of a
+// batch or none of it, and should not wait for more than one.
+func applyBatches(x *keyindex.Index, changes []pendingKey) {
+	for len(changes) > 0 {
+		w := x.Write()
+		for sequence := changes[0].entry.Sequence; len(changes) > 0 && changes[0].entry.Sequence == sequence; {
+			changes[0].apply(w)
+			changes = changes[1:]
+		}
+		w.Close()
+	}
 }
 
 // pendingKeys overlays the index with uncommitted changes. Only appends consult it.
@@ -29,8 +43,8 @@ type pendingKeys struct {
 	list   []pendingKey // by sequence
 	first  int          // number of list[0]
 	newest map[string]int
-	// tombstones counts those in list. They add no key, so they do not count against a cache's limit.
-	tombstones int
+	// The first counted changes in list have their field adds, whose sum is growth.
+	counted, growth int
 }
 
 func (t *pendingKeys) len() int { return len(t.list) }
@@ -49,9 +63,6 @@ func (t *pendingKeys) add(b batch.Batch) {
 				p.prev = was
 			}
 			t.newest[p.key] = t.first + len(t.list)
-		}
-		if p.gone {
-			t.tombstones++
 		}
 		t.list = append(t.list, p)
 	})
@@ -74,14 +85,13 @@ func (t *pendingKeys) commit(mark uint64) []pendingKey {
 		if t.newest[p.key] == t.first+n && !p.moved {
 			delete(t.newest, p.key)
 		}
-		if p.gone {
-			t.tombstones--
-		}
+		t.growth -= int(p.adds)
 		n++
 	}
 	done := t.list[:n]
 	t.list = t.list[n:]
 	t.first += n
+	t.counted = max(t.counted-n, 0)
 	if len(t.list) == 0 {
 		t.list = done[:0] // reuse the array
 	}
@@ -97,12 +107,45 @@ func (t *pendingKeys) cut(at uint64) {
 		} else { // no earlier change is pending, which is always so for a relocated key
 			delete(t.newest, p.key)
 		}
-		if p.gone {
-			t.tombstones--
-		}
+		t.growth -= int(p.adds)
 		t.list[n] = pendingKey{}
 		t.list = t.list[:n]
 	}
+	t.counted = min(t.counted, len(t.list))
+}
+
+// maxGrowth bounds the number of keys that the index gains when all changes commit. It is exact after
+// [pendingKeys.countGrowth].
+func (t *pendingKeys) maxGrowth() int { return t.growth + len(t.list) - t.counted }
+
+// countGrowth finds the changes that add or remove a key. Each takes one lookup in its lifetime, which only a nearly
+// full cache has to spend.
+func (t *pendingKeys) countGrowth(committed *keyindex.Index) {
+	for ; t.counted < len(t.list); t.counted++ {
+		p := &t.list[t.counted]
+		if p.moved {
+			continue
+		}
+		var existed bool
+		if p.prev >= t.first {
+			existed = !t.list[p.prev-t.first].gone
+		} else {
+			_, existed = committed.Get([]byte(p.key))
+		}
+		p.adds = int8(growthOf(existed, !p.gone))
+		t.growth += int(p.adds)
+	}
+}
+
+// growthOf returns by how much a change of one key raises the number of keys.
+func growthOf(existed, exists bool) int {
+	switch {
+	case exists == existed:
+		return 0
+	case exists:
+		return 1
+	}
+	return -1
 }
 
 // newestKey is a key's latest record, committed or pending.

@@ -52,17 +52,62 @@ func (x *Index) Get(key []byte) (Entry, bool) {
 	return it.Entry, true
 }
 
+// Lookup is the result of [Index.Get] for one key.
+type Lookup struct {
+	Entry
+	Found bool
+}
+
+// GetAll appends the lookup of each key to dst. It sees all changes of a [Writer] or of a call of
+// [Index.Apply], or none of them.
+func (x *Index) GetAll(dst []Lookup, keys [][]byte) []Lookup {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	for _, key := range keys {
+		var l Lookup
+		if it := x.items.getBytes(key); it != nil {
+			l = Lookup{it.Entry, true}
+		}
+		dst = append(dst, l)
+	}
+	return dst
+}
+
+// Writer makes several changes that readers see at once.
+type Writer struct{ x *Index }
+
+// Write blocks all other calls of the index until [Writer.Close].
+func (x *Index) Write() Writer {
+	x.mu.Lock()
+	return Writer{x}
+}
+
+// Close shows the changes to the readers. It must be called exactly once.
+func (w Writer) Close() { w.x.mu.Unlock() }
+
 // Set stores e if it has a higher offset than the key's current entry, or the same offset and a
 // higher sequence. A new key is not copied, so the index retains the memory that backs it.
-func (x *Index) Set(key string, e Entry) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+func (w Writer) Set(key string, e Entry) {
+	x := w.x
 	x.relocated.add(e, false)
 	if it := x.items.get(key); it != nil {
 		x.update(it, e)
 		return
 	}
 	x.insert(key, e)
+}
+
+// SetTombstone applies a tombstone like [Index.Remove]. If e is relocated, it also lists it.
+func (w Writer) SetTombstone(key string, e Entry) {
+	w.x.relocated.add(e, true)
+	w.x.removeOlder(w.x.items.get(key), e.Offset)
+}
+
+// Set is [Writer.Set] for a single change.
+func (x *Index) Set(key string, e Entry) {
+	w := x.Write()
+	defer w.Close()
+	w.Set(key, e)
 }
 
 // Remove deletes the key if its entry is older than the tombstone at offset.
@@ -93,6 +138,21 @@ func (x *Index) Len() int {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return x.items.count
+}
+
+// LenWithout is the number of keys that do not begin with prefix. It visits those that do.
+func (x *Index) LenWithout(prefix string) int {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	n := x.items.count
+	tree(x.ordered).Ascend(&item{key: prefix}, func(it *item) bool {
+		if !strings.HasPrefix(it.key, prefix) {
+			return false
+		}
+		n--
+		return true
+	})
+	return n
 }
 
 // LiveBytes returns the total size of the live records in the log.

@@ -69,14 +69,6 @@ func (r *relocations) sweep() {
 	}
 }
 
-// SetTombstone applies a tombstone like [Index.Remove]. If e is relocated, it also lists it.
-func (x *Index) SetTombstone(key string, e Entry) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.relocated.add(e, true)
-	x.removeOlder(x.items.get(key), e.Offset)
-}
-
 // DropRelocated forgets the relocated records in batches below sequence, which the log has deleted.
 // Their memory is freed gradually, by this and later calls and by further relocations.
 func (x *Index) DropRelocated(sequence uint64) {
