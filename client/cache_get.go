@@ -157,8 +157,9 @@ func (k *Cache) getAlone(ctx context.Context, r *route, key string, o *getOption
 	return e, got.Entries[0].Kind == wire.EntryValue, e.fill(key, &got.Entries[0])
 }
 
-// GetMany returns the values of the keys that exist. Keys in the same shard are fetched together,
-// but the result is not a consistent snapshot.
+// GetMany returns the values of the keys that exist. In a cache of one shard, it sees all of a
+// [Cache.Commit] or none of it. That holds for up to 1,024 keys, with 256 KiB of keys and 3 MiB of values
+// and headers. Each further part, and each further shard, is read at another moment.
 func (k *Cache) GetMany(ctx context.Context, keys ...string) (map[string]Entry, error) {
 	found, err := byName(ctx, k.pub, func() (map[string]Entry, error) { return k.getMany(ctx, keys) })
 	return found, k.blameMissingCache(err)

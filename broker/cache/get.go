@@ -16,12 +16,13 @@ import (
 // Getter serves Gets one at a time and reuses its buffers, so a response is valid only until the
 // next call.
 type Getter struct {
+	found  []keyindex.Lookup
 	values reader
 	got    wire.Got
 }
 
-// Get returns the values of as many of the keys, in order, as fit in one response. It does not wait
-// for AtLeast; see [Await].
+// Get returns the values of as many of the keys, in order, as fit in one response. They reflect all of
+// a batch or none of it. Get does not wait for AtLeast; see [Await].
 func (g *Getter) Get(ctx context.Context, s Shard, f *wire.Get) (*wire.Got, error) {
 	return g.get(ctx, s, f, false)
 }
@@ -36,6 +37,17 @@ func (g *Getter) GetCached(ctx context.Context, s Shard, f *wire.Get) *wire.Got 
 var errNotCached = errors.New("the value cache lacks a value")
 
 func (g *Getter) get(ctx context.Context, s Shard, f *wire.Get, onlyCached bool) (*wire.Got, error) {
+	for range maxMoved {
+		got, err := g.attempt(ctx, s, f, onlyCached)
+		// A newer value of one key may belong to a batch that has also changed keys that were read before.
+		if err != nil || !g.values.overtaken || len(f.Keys) == 1 {
+			return got, err
+		}
+	}
+	return nil, errKeepsMoving()
+}
+
+func (g *Getter) attempt(ctx context.Context, s Shard, f *wire.Get, onlyCached bool) (*wire.Got, error) {
 	r, err := read(ctx, s)
 	if err != nil {
 		return nil, err
@@ -44,15 +56,16 @@ func (g *Getter) get(ctx context.Context, s Shard, f *wire.Get, onlyCached bool)
 	x.reset()
 	x.offerTo, _ = s.(cachingShard)
 	defer func() { x.offerTo = nil }() // an idle Getter must not keep the shard alive
-	for _, key := range f.Keys {
-		switch at, ok := r.lookup(key); {
-		case !ok:
+	g.found = r.keys.GetAll(g.found[:0], f.Keys)
+	for i, key := range f.Keys {
+		switch at := &g.found[i].Entry; {
+		case !g.found[i].Found, r.absent.is(at):
 			x.add(key, nil)
-		case x.addHot(key, &at):
+		case x.addHot(key, at):
 		case onlyCached:
 			return nil, errNotCached
 		default:
-			x.add(key, &at)
+			x.add(key, at)
 		}
 	}
 	complete, err := x.fill(&r, maxResponse, true, func(key []byte) error {

@@ -61,7 +61,8 @@ type reader struct {
 	limit   int // maximum for bytes
 	first   int // the entry that is read regardless of limit; -1 for none
 
-	batches int // counts the reads
+	batches   int  // counts the reads
+	overtaken bool // compaction has removed a wanted record, because its key was written or has expired
 
 	offerTo cachingShard // receives the values that a get reads; nil for a list
 }
@@ -80,7 +81,7 @@ func (x *reader) reset() {
 // nextPage drops the entries. The bytes that they refer to stay valid until reset.
 func (x *reader) nextPage() {
 	clear(x.entries)
-	x.want, x.entries, x.bytes = x.want[:0], x.entries[:0], 0
+	x.want, x.entries, x.bytes, x.overtaken = x.want[:0], x.entries[:0], 0, false
 	x.records.Reset(nil)
 }
 
@@ -166,7 +167,7 @@ func leadingRun(values []wanted, limit int) (n, size int) {
 func (x *reader) readRun(r *reading, unreadable func(key []byte) error) (over bool, err error) {
 	for tries := 0; len(x.want) > 0; tries++ {
 		if tries == maxMoved {
-			return false, code.New(code.Unavailable, "compaction moved the record repeatedly while it was being read").Retry(100 * time.Millisecond)
+			return false, errKeepsMoving()
 		}
 		if len(x.want) > 1 {
 			slices.SortFunc(x.want, x.order)
@@ -177,6 +178,10 @@ func (x *reader) readRun(r *reading, unreadable func(key []byte) error) (over bo
 		}
 	}
 	return false, nil
+}
+
+func errKeepsMoving() *code.Error {
+	return code.New(code.Unavailable, "compaction moved the record repeatedly while it was being read").Retry(100 * time.Millisecond)
 }
 
 // order sorts the entry that must be read first, and the rest in log order.
@@ -241,8 +246,12 @@ func (x *reader) left(todo []wanted) []wanted {
 func (x *reader) again(r *reading, gone, moved []wanted) []wanted {
 	r.absent = absentOf(r.shard)
 	for _, w := range gone {
-		if at, ok := r.lookup(x.entries[w.into].Key); ok {
+		at, ok := r.lookup(x.entries[w.into].Key)
+		if ok {
 			moved = append(moved, wanted{at, w.into})
+		}
+		if !ok || at.Offset != w.at.Offset {
+			x.overtaken = true
 		}
 	}
 	return moved
