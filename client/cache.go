@@ -127,9 +127,15 @@ const maxDeletes = 4096
 // DeletePrefix deletes every key that starts with prefix and returns the number deleted. An empty
 // prefix fails with [ErrBadRequest]; see [Cache.DeleteAll]. It is not atomic: keys written concurrently
 // may remain. The count is valid even with an error, whose class is [Unknown] if any key was or may have been deleted.
+//
+// It never deletes a processor's reserved keys, and refuses a prefix that asks for them.
 func (k *Cache) DeletePrefix(ctx context.Context, prefix string) (count int, err error) {
 	if prefix == "" {
 		return 0, code.New(code.BadRequest, "delete keys of %s: the prefix is empty; to delete every key, call DeleteAll", k.name)
+	}
+	if batch.IsReserved(prefix) {
+		return 0, code.New(code.BadRequest, "delete keys of %s: the keys under %q belong to a processor, which would repeat its "+
+			"effects without them: use margay processor delete", k.name, batch.ProcessorPrefix)
 	}
 	return k.deleteListed(ctx, prefix)
 }
@@ -191,7 +197,7 @@ func (k *Cache) publish(ctx context.Context, rec *Record, o *putOptions) (Future
 	if err != nil {
 		return Future{}, code.From(err)
 	}
-	if rec.TTL, err = k.timeToLive(ctx, r, o); err != nil {
+	if rec.TTL, err = k.timeToLive(ctx, r, rec.Key, o); err != nil {
 		return Future{}, code.From(err)
 	}
 	rec.DedupID = rec.options.dedupID
@@ -238,12 +244,12 @@ func (k *Cache) resolve(ctx context.Context) (*route, *Error) {
 func (r *route) shardOf(key string) uint32 { return shardOfKey(r.info, []byte(key)) }
 
 // timeToLive returns the TTL to store with the record.
-func (k *Cache) timeToLive(ctx context.Context, r *route, o *putOptions) (time.Duration, error) {
+func (k *Cache) timeToLive(ctx context.Context, r *route, key []byte, o *putOptions) (time.Duration, error) {
 	switch o.lives {
 	case livesGiven, livesInitial:
 		return o.ttl, orNil(checkTTL(o.ttl))
 	case livesDefault:
-		return k.pub.defaultTTL(ctx, r), nil
+		return defaultTTLOf(key, k.pub.defaultTTL(ctx, r)), nil
 	default:
 		return 0, nil
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -228,7 +229,7 @@ func (m *Mirror) Len() int {
 //	version, err := k.Put(ctx, "checkout/new", []byte("on"))
 //	err = flags.WaitFor(ctx, "checkout/new", version)
 func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error {
-	if !m.w.cfg.filter.Matches([]byte(key)) {
+	if f := m.w.cfg.filter; !f.Matches([]byte(key)) || batch.Hides(f.Value, key) {
 		return code.New(code.BadRequest, "mirror %s: key %.200q does not match the mirror's selector", m.w.k.name, key)
 	}
 	ordinal, _ := m.w.ordinal(m.w.r.shardOf(key))

@@ -45,6 +45,9 @@ type ReadOption interface {
 }
 
 // Selector selects keys: [Key], [Prefix] or [Pattern]. Without one, all keys are selected.
+//
+// The keys under "margay-processor/" are reserved for a processor's own records. A list, a count, a watch or a
+// mirror has them only if the selector's text begins with that prefix.
 type Selector interface {
 	ListOption
 	WatchOption

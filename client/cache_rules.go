@@ -24,7 +24,7 @@ func needsCacheRules(info *wire.LogInfo, rec *Record) bool {
 // record that a get of its key would not find.
 func prepareForCache(name string, info *wire.LogInfo, rec *Record, defaultTTL time.Duration) *Error {
 	if rec.TTL == 0 && rec.options.givenTTL == nil && rec.Value != nil {
-		rec.TTL = defaultTTL
+		rec.TTL = defaultTTLOf(rec.Key, defaultTTL)
 	}
 	switch {
 	case len(rec.Key) == 0:
@@ -35,6 +35,14 @@ func prepareForCache(name string, info *wire.LogInfo, rec *Record, defaultTTL ti
 			"keeps only the newest record of each key: leave the shard key out", name, rec.Key)
 	}
 	return nil
+}
+
+// defaultTTLOf returns a key's TTL if its writer has chosen none. A processor's checkpoints must outlive its states.
+func defaultTTLOf(key []byte, ofCache time.Duration) time.Duration {
+	if batch.IsReserved(key) {
+		return 0
+	}
+	return ofCache
 }
 
 const (

@@ -327,7 +327,8 @@ func (l *watchLane) takeRecords(shard uint32, records interface {
 		var c *fold.Change
 		l.index.Each(rec.Key, func(w *Watch) {
 			ordinal, of := w.ordinal(shard)
-			if !of {
+			// The broker sends each live change once for all watches, so it cannot hide a key from some.
+			if !of || batch.Hides(w.cfg.filter.Value, rec.Key) {
 				return
 			}
 			if c == nil {

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package cache serves gets, lists, counts and watches. It finds each key's latest record in the
-// shard's key index and reads the value from the log. Expired keys count as absent.
+// shard's key index and reads the value from the log. Expired keys count as absent, and only a get
+// ignores [batch.Hides].
 //
 // This package is not an API: it changes freely between releases.
 package cache
@@ -13,6 +14,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/storage/keyindex"
 	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -88,7 +90,7 @@ func Count(ctx context.Context, s Shard, f *wire.Count) (*wire.Counted, error) {
 	// If retention has deleted no key and none has expired, the size of the index is exact.
 	if f.Filter.Kind == wire.FilterAll && (s.KeepsNewest() || r.absent.sequence == 0) {
 		if due := r.keys.NextDue(); due == 0 || due > r.absent.now {
-			out.Count = uint64(r.keys.Len())
+			out.Count = uint64(r.keys.LenWithout(batch.ProcessorPrefix))
 			return out, nil
 		}
 	}

@@ -330,7 +330,7 @@ func (h *history) match(b batch.Batch) (hits []hit) {
 		}
 		offset := b.BaseOffset() + uint64(i)
 		keyfilter.Match(h.index, m.Key, func(x *watch) {
-			if !x.over && offset >= x.offset {
+			if !x.over && offset >= x.offset && !batch.Hides(x.filter.Value, m.Key) {
 				hits = append(hits, hit{x, i, m.Null})
 			}
 		})

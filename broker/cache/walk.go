@@ -7,6 +7,7 @@ import (
 
 	"margay.dev/storage/keyindex"
 	"margay.dev/wire"
+	"margay.dev/wire/batch"
 )
 
 // walk iterates in key order over the keys that match a filter. It holds the index's lock for one
@@ -65,10 +66,15 @@ func (w *walk) page(r *reading, looked int, each func(key string, e keyindex.Ent
 		}
 		looked--
 		w.after, w.hasAfter = key, true
-		if (w.all || w.filter.Matches([]byte(key))) && !r.absent.is(&e) {
+		if w.selects(key) && !r.absent.is(&e) {
 			each(key, e)
 		}
 		return true
 	})
 	return more
+}
+
+// selects reports whether the walk returns a key that has its prefix.
+func (w *walk) selects(key string) bool {
+	return (w.all || w.filter.Matches([]byte(key))) && !batch.Hides(w.filter.Value, key)
 }

@@ -136,6 +136,7 @@ type Message struct {
 	Expires    int64  // us; 0: never
 	Key        uint64 // hash; 0: none
 	Priority   uint8
+	Reserved   bool // see [batch.IsReserved]
 }
 
 // Effects lists the actions that the caller must perform after a step.

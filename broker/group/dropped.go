@@ -116,7 +116,7 @@ func countBits(words []batch.OffsetWord) (n uint64) {
 
 // selects is like [state.selects], and false for a dropped message.
 func (g *Group) selects(offset uint64, key []byte) bool {
-	return !g.env.dropped.has(offset) && g.state.selects(offset, key)
+	return !g.env.dropped.has(offset) && g.state.selects(&g.env.log, offset, key)
 }
 
 // withholdDropped gives the settings of a new or moved group the empty filter, if it would otherwise get

@@ -115,6 +115,10 @@ func (s *expiryScan) checkMessages(list []Message) {
 		g.passed.eachGap(list[0].Offset, end, func(gap span) {
 			i := sort.Search(len(list), func(i int) bool { return list[i].Offset >= gap.from })
 			for ; i < len(list) && list[i].Offset < gap.to; i++ {
+				if g.hides(list[i]) { // a processor's lease must not become a dead letter
+					g.skipHidden(list[i])
+					continue
+				}
 				s.check(g, itemOf(list[i], g.keyed()))
 			}
 		})
@@ -180,7 +184,8 @@ func (s *expiryScan) finish() {
 	}
 }
 
-// expiredMessage is a message whose TTL ended while it was waiting, or a range of them from the tier index.
+// expiredMessage is a message whose TTL ended while it was waiting, a range of them from the tier index, or a
+// hidden record.
 type expiredMessage struct {
 	group *Group
 	item  item
@@ -188,7 +193,7 @@ type expiredMessage struct {
 
 // settleExpired appends entries for the messages in env.expired.
 func (s *expiryScan) settleExpired() {
-	list := s.env.expired
+	list := s.settleHidden(s.env.expired)
 	s.env.expired = nil
 	gone := map[*Group][]batch.OffsetRange{}
 	touched := map[*Group]bool{}

@@ -48,17 +48,23 @@ func (s *state) periods() iter.Seq2[span, *batch.KeyFilter] {
 	}
 }
 
-// selects reports whether a message belongs to the group.
-func (s *state) selects(offset uint64, key []byte) bool {
+// filterAt returns the filter that applies to an offset. If ok is false, the group has no message there.
+func (s *state) filterAt(offset uint64) (_ *batch.KeyFilter, ok bool) {
 	if offset >= s.filterFrom {
-		return s.settings.Filter.Matches(key)
+		return s.settings.Filter, true
 	}
 	for offsets, filter := range s.periods() {
 		if offsets.has(offset) {
-			return filter.Matches(key)
+			return filter, true
 		}
 	}
-	return false
+	return nil, false
+}
+
+// selects reports whether a message belongs to the group.
+func (s *state) selects(log *logView, offset uint64, key []byte) bool {
+	filter, ok := s.filterAt(offset)
+	return ok && filter.Matches(key) && !log.hides(filter, key)
 }
 
 // oldestKept returns the first offset that is outstanding or dead, or the end of the log.
@@ -184,9 +190,10 @@ func (v *View) Permits(name string, patterns []string) *code.Error {
 // function may be called on any goroutine.
 func (v *View) Selector(name string) func(offset uint64, key []byte) bool {
 	g := v.s.groups.byName[name]
-	if g == nil || !g.filtered() {
+	if g == nil || (!g.filtered() && !g.env.log.cache) {
 		return nil
 	}
 	filters := &state{settings: g.settings, filterFrom: g.filterFrom, earlier: g.earlier}
-	return filters.selects
+	log := &logView{cache: g.env.log.cache}
+	return func(offset uint64, key []byte) bool { return filters.selects(log, offset, key) }
 }

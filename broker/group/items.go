@@ -15,6 +15,7 @@ type item struct {
 	level    uint8
 	parked   bool // it has an entry in state.parked
 	turn     bool // a placeholder for the next message of key
+	hidden   bool // it is to be settled without a delivery; see hidden.go
 }
 
 func itemOf(m Message, keyed bool) item {

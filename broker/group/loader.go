@@ -41,7 +41,10 @@ func HashKey(key []byte) uint64 {
 // MessageOf extracts the fields that affect delivery from a record's metadata.
 func MessageOf(m *batch.Meta, offset uint64, appendTime int64) Message {
 	due, expires := timesOf(m, appendTime)
-	return Message{Offset: offset, AppendTime: appendTime, Due: due, Expires: expires, Key: HashKey(m.Key), Priority: m.Priority}
+	return Message{
+		Offset: offset, AppendTime: appendTime, Due: due, Expires: expires, Key: HashKey(m.Key), Priority: m.Priority,
+		Reserved: batch.IsReserved(m.Key),
+	}
 }
 
 // timesOf returns when a record is due and when it expires (us), or 0 if it has no delay or no TTL.
@@ -65,7 +68,7 @@ func (l *loader) loadBatch(b batch.Batch, from uint64, calls []batch.Call) {
 		return
 	}
 	l.scan = to
-	if !l.g.keyed() && !b.Scheduled() && !l.g.filtered() && calls == nil {
+	if !l.g.keyed() && !b.Scheduled() && !l.g.filtered() && calls == nil && !l.g.env.log.hidesAny(b) {
 		l.loadRange(from, to, b.AppendTime())
 		return
 	}
@@ -82,7 +85,7 @@ func (l *loader) loadBatch(b batch.Batch, from uint64, calls []batch.Call) {
 		if o < next {
 			continue
 		}
-		if l.g.selects(o, m.Key) {
+		if !l.g.filtered() || l.g.selects(o, m.Key) {
 			message := MessageOf(&m, o, b.AppendTime())
 			if calls != nil && l.g.boundBy(calls[o-b.BaseOffset()]) {
 				message.Expires = calls[o-b.BaseOffset()].Expires
@@ -297,10 +300,14 @@ func (l *loader) load() {
 	}
 }
 
-// loadMessage queues an outstanding message unless it is claimed or due after the next reload.
+// loadMessage queues an outstanding message unless it is claimed, hidden, or due after the next reload.
 func (l *loader) loadMessage(m Message) {
 	g := l.g
 	if g.work.claims.byOffset.has(m.Offset) {
+		return
+	}
+	if g.hides(m) {
+		g.skipHidden(m)
 		return
 	}
 	if l.reloadAt != 0 && m.Due >= l.reloadAt {

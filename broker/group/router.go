@@ -145,7 +145,7 @@ func (r *router) removeRules(g *Group) {
 // reports whether there is one.
 func (r *router) match(offset uint64, key []byte, selected func(*Group)) (matched bool) {
 	hit := func(x *rule) {
-		if x.offsets.has(offset) {
+		if x.offsets.has(offset) && !r.env.log.hides(x.filter, key) {
 			matched = true
 			selected(x.group)
 		}

@@ -222,7 +222,8 @@ func (s *Groups) Commit(mark uint64) {
 func (s *Groups) Cut(at uint64, deliveries []Hand) {
 	s.env.stalled = min(s.env.stalled, at)
 	s.recall(deliveries)
-	s.env.expired = nil
+	// The expiry scan finds expired messages again, but no loader goes back for a hidden one.
+	s.env.expired = slices.DeleteFunc(s.env.expired, func(x expiredMessage) bool { return !x.item.hidden })
 	touched := s.env.undo.cut(at)
 	s.groups.dropUncreated()
 	s.groups.wakeAll()

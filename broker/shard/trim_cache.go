@@ -62,6 +62,9 @@ func (c *compactor) checkTrimKeys(ev *TrimKeys) *code.Error {
 		return c.log.outOfRange(ev.Offset)
 	case !c.keys.ready():
 		return code.New(code.Opening, "the shard's key index is not ready").Retry(keysSoon)
+	case c.keys.index.LenWithout(batch.ProcessorPrefix) < c.keys.index.Len(): // a later key has a higher offset
+		return code.New(code.BadRequest, "trim a compacted topic: it has the checkpoints of a processor, which would repeat its "+
+			"effects without them: use margay processor reset or delete")
 	case c.queue.awaitsPlaces():
 		return code.New(code.Opening, "the shard is still indexing records relocated by compaction").Retry(keysSoon)
 	case c.log.full && len(ev.Keys) > 0: // tombstones are records

@@ -6,9 +6,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -27,6 +30,9 @@ type putter struct {
 }
 
 func (r *logRun) putKeys(ctx context.Context, shards []*shard) (err error) {
+	if err := r.checkNoProcessor(ctx, shards); err != nil {
+		return err
+	}
 	p := &putter{logRun: r, publisher: r.client.Publisher(r.target.FullName())}
 	defer func() { err = cmp.Or(err, p.publisher.Close(ctx)) }()
 	p.window.count = p.count
@@ -45,6 +51,40 @@ func (r *logRun) putKeys(ctx context.Context, shards []*shard) (err error) {
 		}
 	}
 	return p.window.drain(ctx)
+}
+
+var errProcessor = errors.New("the cache holds the state of a processor, and a replay would change the versions of its " +
+	"checkpoints: replay the processor's input instead, and none of its outputs")
+
+// checkNoProcessor refuses the records if the target has a reserved key, or would get one. A checkpoint's version is the
+// sequence of its effects, and a state must not change without its checkpoint.
+func (r *logRun) checkNoProcessor(ctx context.Context, shards []*shard) error {
+	if !slices.ContainsFunc(shards, (*shard).hasRecords) {
+		return nil
+	}
+	reserved, err := r.client.Cache(r.target.FullName()).Count(ctx, client.Prefix(batch.ProcessorPrefix))
+	if err != nil {
+		return err
+	}
+	if reserved > 0 {
+		return errProcessor
+	}
+	live := map[string]bool{}
+	for _, s := range shards {
+		err := s.records(ctx, control.KeepNewest, func(rec *record) error {
+			if batch.IsReserved(rec.Key) {
+				live[string(rec.Key)] = rec.Value != nil
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if slices.Contains(slices.Collect(maps.Values(live)), true) {
+		return errProcessor
+	}
+	return nil
 }
 
 // findChanged reads the target's own records. A get would not show that it has deleted a key.

@@ -60,6 +60,7 @@ func mutations() []mutation {
 	all = append(all, postgresOutboxRules()...)
 	all = append(all, sharedBatchClientRules()...)
 	all = append(all, idleRules()...)
+	all = append(all, reservedKeyRules()...)
 	all = append(all, independentBatchRules()...)
 	all = append(all, selectionRules()...)
 	all = append(all, storedCatalogRules()...)

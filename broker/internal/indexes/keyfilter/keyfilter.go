@@ -24,6 +24,16 @@ func List(f *batch.KeyFilter) []wire.Filter {
 	return list
 }
 
+// Hides reports whether a cache keeps a key from a group although its filter, which may be nil, matches the key. See
+// [batch.Hides].
+func Hides(f *batch.KeyFilter, key []byte) bool {
+	if !batch.IsReserved(key) {
+		return false
+	}
+	asks := func(part wire.Filter) bool { return part.Matches(key) && !batch.Hides(part.Value, key) }
+	return f.Len() == 0 || !slices.ContainsFunc(List(f), asks)
+}
+
 // Within reports whether each part of a group's filter is contained in one of a grant's patterns. An empty
 // filter is within none, because it also selects messages without a key.
 func Within(f *batch.KeyFilter, patterns []string) bool {
