@@ -26,6 +26,13 @@ type Campaign struct {
 	Import bool
 	// Sharded sets [Options.Sharded] for every seed.
 	Sharded bool
+	// Processor sets [Options.Processor] for every seed.
+	Processor bool
+}
+
+// Options returns the options of each run.
+func (c Campaign) Options() Options {
+	return Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import, Sharded: c.Sharded, Processor: c.Processor}
 }
 
 // Summary is the outcome of a [Campaign].
@@ -70,7 +77,7 @@ func (c Campaign) Run(ctx context.Context) Summary {
 				if !ok {
 					return
 				}
-				r := Run(seed, Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import, Sharded: c.Sharded})
+				r := Run(seed, c.Options())
 				mu.Lock()
 				s.add(r)
 				if c.Each != nil {

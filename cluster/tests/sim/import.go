@@ -33,11 +33,16 @@ func drawImportPlan(rng *rand.Rand, cluster bool) plan {
 	}
 	p.logs = []logPlan{l}
 	p.drawTiering(rng)
+	p.loseNothing()
+	return p
+}
+
+// loseNothing removes the faults that may lose records, and those that only the mixed workload ends.
+func (p *plan) loseNothing() {
 	p.outlasting = false
 	p.faults = slices.DeleteFunc(p.faults, func(f fault) bool {
 		return slices.Contains(misleadingKinds, f.kind) || f.kind == majorityLost || f.kind == longOutage
 	})
-	return p
 }
 
 // topic is the source of an import.

@@ -52,6 +52,10 @@ func (l *loop) driven() driven {
 	return l.shard
 }
 
+// maxTurns is the number of logs that a broker recovers at once. A further turn might wait for a recovery, and
+// would then block the whole simulation.
+const maxTurns = 4
+
 // schedule arranges for a turn soon.
 func (l *loop) schedule() {
 	if l.due || l.ended {
@@ -59,7 +63,7 @@ func (l *loop) schedule() {
 	}
 	l.due = true
 	p := l.p
-	p.when(p.w.between(0, 50*time.Microsecond), "turn", func() bool { return !l.running && !p.jobDue }, func() {
+	p.when(p.w.between(0, 50*time.Microsecond), "turn", func() bool { return !l.running && !p.jobDue && p.turns < maxTurns }, func() {
 		if l.due = false; !l.ended {
 			p.w.spawn(l.turn)
 		}
@@ -69,6 +73,7 @@ func (l *loop) schedule() {
 func (l *loop) turn() {
 	p := l.p
 	l.running = true
+	p.turns++
 	if !l.lapsed {
 		l.began = p.w.now
 	}
@@ -81,6 +86,7 @@ func (l *loop) turn() {
 		p.check(err)
 	}
 	l.running = false
+	p.turns--
 	if p.dead {
 		return
 	}

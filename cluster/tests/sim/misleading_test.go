@@ -44,8 +44,7 @@ func runSeedsOf(t *testing.T, o Options, n int, matches func(*plan) bool, wanted
 			counts[kind] += count
 		}
 		if len(r.Violations) > 0 {
-			t.Errorf("./task sim -- --cluster=%t --queue=%t --import=%t --sharded=%t --seed %d:\n%s",
-				o.Cluster, o.Queue, o.Import, o.Sharded, seed, strings.Join(r.Violations[:1], "\n"))
+			t.Errorf("./task sim -- %s --seed %d:\n%s", o.Flags(), seed, strings.Join(r.Violations[:1], "\n"))
 		}
 	}
 	t.Log(counts)

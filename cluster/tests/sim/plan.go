@@ -18,15 +18,16 @@ import (
 
 // plan is the configuration drawn from a seed: nodes, logs, clients, limits and faults.
 type plan struct {
-	copies   []int // the sizes that a replica set may be given, ascending
-	copyRate int64
-	length   time.Duration
-	logs     []logPlan
-	faults   []fault
-	latency  time.Duration
-	flush    time.Duration // longest duration of a normal flush
-	aimed    bool          // fail the writes of selected requests; see failNextWrite
-	driven   bool          // a [queueDriver] is the only client, and injects the faults
+	copies    []int // the sizes that a replica set may be given, ascending
+	copyRate  int64
+	length    time.Duration
+	logs      []logPlan
+	faults    []fault
+	latency   time.Duration
+	flush     time.Duration // longest duration of a normal flush
+	aimed     bool          // fail the writes of selected requests; see failNextWrite
+	driven    bool          // a [queueDriver] is the only client, and injects the faults
+	processes bool          // the logs are those of a [processing]
 
 	limits     shard.Limits
 	groupBytes int64

@@ -35,6 +35,7 @@ type process struct {
 	retrying bool     // the host's next retry is scheduled
 	locked   bool     // a task sleeps exclusively
 	blocked  []func() // see when
+	turns    int      // turns in progress
 	atomic   int      // depth of calls to atomically
 
 	journaled uint64 // entries of its journal that the world has counted

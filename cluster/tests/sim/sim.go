@@ -20,6 +20,7 @@
 // It ends with competing workers, whose starts are checked against the promises about attempts.
 // The sharded workload, [Options.Sharded], has only such workers, and gives each several shards and lanes.
 // The import workload, [Options.Import], checks each result against its source.
+// The processor workload, [Options.Processor], compares the final logs with the runs of a processor's handler.
 package sim
 
 import (
@@ -44,6 +45,13 @@ type Options struct {
 	Import bool
 	// Sharded selects the sharded workload, whose workers consume several shards. It overrides Queue.
 	Sharded bool
+	// Processor selects the processor workload, which checks that each record takes effect once. It overrides all others.
+	Processor bool
+}
+
+// Flags returns the flags of the command simulate that select these options.
+func (o Options) Flags() string {
+	return fmt.Sprintf("--cluster=%t --queue=%t --import=%t --sharded=%t --processor=%t", o.Cluster, o.Queue, o.Import, o.Sharded, o.Processor)
 }
 
 // Result is the outcome of one seed.
@@ -63,7 +71,7 @@ type Result struct {
 	Last       []string // the last trace lines, if there are violations
 	// Replication counts the elections, truncations, rebuilds, lost copies and moves of a cluster run,
 	// the uploads, remote reads and deleted objects of tiered streams, the outcomes that callers read,
-	// and the rare steps of the queue workload and the import workload.
+	// and the rare steps of the other workloads.
 	Replication map[string]int
 }
 
@@ -141,6 +149,8 @@ func newWorld(seed uint64, o Options) *world {
 		replication: map[string]int{},
 	}
 	switch {
+	case o.Processor:
+		w.plan = drawProcessorPlan(w.rng, o.Cluster)
 	case o.Import:
 		w.plan = drawImportPlan(w.rng, o.Cluster)
 	case o.Sharded:
@@ -184,6 +194,10 @@ func (w *world) play() {
 	w.logf("plan %s", &w.plan)
 	for _, n := range w.nodes {
 		n.boot()
+	}
+	if w.plan.processes {
+		w.playProcessor()
+		return
 	}
 	if w.plan.driven && len(w.plan.logs) > 1 {
 		w.playSharded()

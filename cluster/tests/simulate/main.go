@@ -42,6 +42,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	flags.BoolVar(&c.Queue, "queue", false, "run one queue, and compare its deliveries, listings, counts and disk use with a model")
 	flags.BoolVar(&c.Import, "import", false, "import a log with gaps in its offsets, and compare what readers and groups get with it")
 	flags.BoolVar(&c.Sharded, "sharded", false, "run workers that consume several shards over several lanes, and check the promises about their jobs")
+	flags.BoolVar(&c.Processor, "processor", false, "run a processor with competing owners, and check that each record takes effect once")
 	minutes := flags.Float64("minutes", 0, "run for this many minutes, or until --seeds if that is given")
 	seed := flags.Uint64("seed", 0, "run this one seed")
 	trace := flags.Bool("trace", false, "with --seed: print every event")
@@ -59,7 +60,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		return 2
 	}
 
-	p := printer{out, sim.Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import, Sharded: c.Sharded}}
+	p := printer{out, c.Options()}
 	if *trace {
 		p.options.Trace = func(event string) { p.line("%s", event) }
 	}
@@ -84,8 +85,8 @@ func check(c sim.Campaign, given map[string]bool, rest []string) error {
 		return fmt.Errorf("--workers %d: want 1 to 4096", c.Workers)
 	case c.For < 0:
 		return errors.New("--minutes must not be below zero")
-	case c.Queue && c.Import, c.Sharded && (c.Queue || c.Import):
-		return errors.New("--queue, --import and --sharded exclude each other")
+	case c.Queue && c.Import, c.Sharded && (c.Queue || c.Import), c.Processor && (c.Queue || c.Import || c.Sharded):
+		return errors.New("--queue, --import, --sharded and --processor exclude each other")
 	case given["seed"] && (given["seeds"] || given["from"] || given["minutes"]):
 		return errors.New("--seed excludes --seeds, --from and --minutes")
 	case given["trace"] && !given["seed"]:
@@ -113,8 +114,7 @@ func (p printer) violations(r sim.Result) {
 	if len(r.Violations) == 0 {
 		return
 	}
-	o := p.options
-	p.line("./task sim -- --cluster=%t --queue=%t --import=%t --sharded=%t --seed %d", o.Cluster, o.Queue, o.Import, o.Sharded, r.Seed)
+	p.line("./task sim -- %s --seed %d", p.options.Flags(), r.Seed)
 	for _, event := range r.Last {
 		p.line("  %s", event)
 	}
