@@ -32,6 +32,9 @@ const (
 	backlogCheck = 2 * time.Millisecond
 	// maxYield is the longest time without a turn, so that bulk traffic cannot keep clients out.
 	maxYield = 25 * time.Millisecond
+	// maxYieldToParked is the same for the wait behind parked dials. Not every client knocks, and anyone can
+	// forge a dial that ignores its invitation.
+	maxYieldToParked = 50 * time.Millisecond
 )
 
 // lobby holds the first packets of QUIC dials until they get a turn; see turns.go. It sits between the
@@ -51,11 +54,13 @@ type lobby struct {
 	free     int // turns; negative after some were taken out of order
 	dials    map[netip.AddrPort]*lobbyDial
 	waiting  list.List // of *lobbyDial, the most recently heard first
+	invited  list.List // of *lobbyDial that have returned from parking and wait, the oldest first
 	parked   parking
 	released []heldDatagram
 	outgoing []outgoingDatagram // the reader sends them, because a write may block
 	admitted time.Time          // when a dial last got a turn in order
-	recheck  *time.Timer        // nil unless a dial waits for the backlog
+	overtook time.Time          // when one without an invitation did
+	recheck  *time.Timer        // nil unless a dial yields
 	closed   bool
 }
 
@@ -63,9 +68,11 @@ type lobby struct {
 type lobbyDial struct {
 	from netip.AddrPort
 
-	place *list.Element // nil unless the dial waits
+	place *list.Element // in the lobby's waiting or invited; nil unless the dial waits
 	held  []heldDatagram
 	heard time.Time
+	// invited is set if the dial has returned from parking.
+	invited bool
 
 	turn       *time.Timer // ends the turn; nil without one
 	handshakes int         // unfinished ones in quic-go
@@ -107,12 +114,17 @@ func (l *lobby) hold(data, control []byte, addr net.Addr) bool {
 	if l.closed || !from.IsValid() {
 		return false
 	}
-	if stays := l.returnFromParking(from); stays {
+	invited, stays := l.returnFromParking(from)
+	if stays {
 		return true
 	}
 	d := l.dials[from]
 	switch {
-	case d == nil && l.free > 0 && l.waiting.Len() == 0 && !l.backlogged():
+	case d == nil && invited:
+		d = l.dial(from)
+		d.invited = true
+		d.place = l.invited.PushBack(d)
+	case d == nil && l.free > 0 && l.waiting.Len()+l.invited.Len()+len(l.parked.dials) == 0 && !l.backlogged():
 		l.admitted = time.Now()
 		l.beginTurn(l.dial(from), arrivalTime)
 		return false
@@ -125,7 +137,7 @@ func (l *lobby) hold(data, control []byte, addr net.Addr) bool {
 	case d.place == nil: // its handshake has begun
 		return false
 	}
-	l.waiting.MoveToFront(d.place)
+	l.waiting.MoveToFront(d.place) // it leaves an invited dial where it is
 	// The client measures its round trip by the packets that are acknowledged, so keep the latest.
 	if time.Since(d.heard) > burstGap {
 		d.held = nil
@@ -215,8 +227,10 @@ func (l *lobby) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
-	for l.waiting.Len() > 0 {
-		l.drop(l.waiting.Front().Value.(*lobbyDial))
+	for _, d := range l.dials {
+		if d.place != nil {
+			l.drop(d)
+		}
 	}
 	for _, p := range l.parked.dials {
 		l.unpark(p)
@@ -269,25 +283,38 @@ func (l *lobby) endTurn(d *lobbyDial) {
 	l.admit()
 }
 
-// admit gives the free turns to waiting dials. If any remain, it invites parked dials.
+// admit gives the free turns to waiting dials. Whenever no invited dial waits, it invites further parked ones.
 func (l *lobby) admit() {
-	for l.free > 0 && l.waiting.Len() > 0 {
-		newest := l.waiting.Front().Value.(*lobbyDial)
-		switch {
-		case time.Since(newest.heard) > goneAfter:
-			l.drop(newest)
-		case l.backlogged():
+	for l.free > 0 {
+		next := l.invited.Front()
+		if next == nil {
+			l.invite()
+			next = l.waiting.Front()
+		}
+		if next == nil {
+			return
+		}
+		switch d := next.Value.(*lobbyDial); {
+		case time.Since(d.heard) > goneAfter:
+			l.drop(d)
+		case l.backlogged(), !d.invited && l.yieldsToParked():
 			l.admitLater()
 			return
 		default:
 			l.admitted = time.Now()
-			l.beginTurn(newest, arrivalTime)
-			l.release(newest)
+			if !d.invited {
+				l.overtook = l.admitted
+			}
+			l.beginTurn(d, arrivalTime)
+			l.release(d)
 		}
 	}
-	if l.free > 0 {
-		l.invite()
-	}
+}
+
+// yieldsToParked reports whether dials without an invitation must wait. Invitations then set the pace, which follows
+// the clients' responses. Otherwise new dials would take every turn, and a crowd would starve itself of CPU time.
+func (l *lobby) yieldsToParked() bool {
+	return l.parked.queue.Len() > 0 && time.Since(l.overtook) < maxYieldToParked
 }
 
 // backlogged reports whether new handshakes must yield to the datagrams in the socket.
@@ -312,9 +339,8 @@ func (l *lobby) admitLater() {
 
 // release passes the datagrams of a waiting dial to the reader.
 func (l *lobby) release(d *lobbyDial) {
-	l.waiting.Remove(d.place)
+	l.dequeue(d)
 	l.released = append(l.released, d.held...)
-	d.place = nil
 	d.held = nil
 	l.interruptReader()
 }
@@ -333,6 +359,13 @@ func (l *lobby) interruptReader() {
 
 // drop forgets a waiting dial.
 func (l *lobby) drop(d *lobbyDial) {
-	l.waiting.Remove(d.place)
+	l.dequeue(d)
 	delete(l.dials, d.from)
+}
+
+// dequeue ends a dial's wait. A list ignores the elements of another.
+func (l *lobby) dequeue(d *lobbyDial) {
+	l.waiting.Remove(d.place)
+	l.invited.Remove(d.place)
+	d.place = nil
 }

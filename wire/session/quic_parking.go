@@ -17,12 +17,12 @@ import (
 // A QUIC dial that waits in a [lobby] gets no response. It would take the listener for dead, and be repeated
 // with a new key share and a dozen more packets. A dial with [Config.Queued] is therefore parked:
 //
-//  1. If its handshake has not ended after knockEvery, the client knocks.
+//  1. If its handshake has not ended after firstKnock, the client knocks.
 //  2. If the dial waits, the listener discards its packets, and responds that it is parked. Otherwise it does
 //     not respond, and the handshake continues or times out.
 //  3. The client abandons the handshake, on which the listener has spent nothing. It keeps the socket, and
 //     keeps knocking. Either side forgets the other after a silence.
-//  4. If no other dial waits for a turn, the listener invites the parked ones, in order of arrival.
+//  4. The listener invites the parked dials in order of arrival. New dials yield to them, and so are parked too.
 //  5. The client begins a new handshake. The old one would take its wait for the path's round trip.
 //
 // The three datagrams begin with a zero byte, so a QUIC endpoint that does not know them drops them. No
@@ -34,6 +34,8 @@ const (
 )
 
 const (
+	// firstKnock is early, because the client repeats its packets and dials other brokers until it is parked.
+	firstKnock = 500 * time.Millisecond
 	// knockEvery lets one knock or response be lost within a client's default silence of 4 s.
 	knockEvery = 1500 * time.Millisecond
 	// parkedGoneAfter is the silence after which a parked dial is dropped.
@@ -73,6 +75,9 @@ func (l *lobby) knock(addr net.Addr) {
 		l.drop(d)
 		p = &parkedDial{from: addr}
 		p.place = l.parked.queue.PushBack(p)
+		if d.invited { // it has waited in the queue already
+			l.parked.queue.MoveToFront(p.place)
+		}
 		l.parked.dials[from] = p
 	}
 	p.knocked = time.Now()
@@ -111,16 +116,16 @@ func (l *lobby) invite() {
 
 // returnFromParking is step 5, for a ClientHello. A dial without an invitation stays parked, because its client
 // is about to abandon that handshake.
-func (l *lobby) returnFromParking(from netip.AddrPort) (stays bool) {
+func (l *lobby) returnFromParking(from netip.AddrPort) (invited, stays bool) {
 	p := l.parked.dials[from]
 	if p == nil {
-		return false
+		return false, false
 	}
 	if p.place != nil && !p.gone() {
-		return true
+		return false, true
 	}
 	l.unpark(p)
-	return false
+	return p.place == nil, false
 }
 
 func (l *lobby) unpark(p *parkedDial) {
@@ -133,6 +138,9 @@ func (l *lobby) unpark(p *parkedDial) {
 	l.parked.invitations++
 }
 
+// handshakeFunc begins a new QUIC handshake, and waits for its end.
+type handshakeFunc func(context.Context) (*quic.Conn, error)
+
 // knocker is the client's side.
 type knocker struct {
 	transport *quic.Transport
@@ -141,25 +149,26 @@ type knocker struct {
 }
 
 // dial calls handshake, and again for each invitation.
-func (k knocker) dial(ctx context.Context, handshake func(context.Context) (*quic.Conn, error)) (*quic.Conn, error) {
+func (k knocker) dial(ctx context.Context, handshake handshakeFunc) (*quic.Conn, error) {
 	if k.cfg.Queued == nil {
 		return handshake(ctx)
 	}
-	for {
-		if conn, invited, err := k.attempt(ctx, handshake); !invited {
+	// An invited dial knocks later, because it waits only for the other invited ones.
+	for knockAfter := firstKnock; ; knockAfter = knockEvery {
+		if conn, invited, err := k.attempt(ctx, knockAfter, handshake); !invited {
 			return conn, err
 		}
 	}
 }
 
 // attempt runs one handshake. If the listener parks it, attempt waits for the invitation.
-func (k knocker) attempt(ctx context.Context, handshake func(context.Context) (*quic.Conn, error)) (_ *quic.Conn, invited bool, _ error) {
+func (k knocker) attempt(ctx context.Context, knockAfter time.Duration, handshake handshakeFunc) (_ *quic.Conn, invited bool, _ error) {
 	knocking, stop := context.WithCancel(ctx)
 	defer stop()
 	shaking, abandon := context.WithCancel(ctx)
 	defer abandon()
 	ended := make(chan error, 1)
-	first := time.AfterFunc(knockEvery, func() { ended <- k.awaitInvitation(knocking, abandon) })
+	first := time.AfterFunc(knockAfter, func() { ended <- k.awaitInvitation(knocking, abandon) })
 	conn, err := handshake(shaking)
 	if parked := err != nil && shaking.Err() != nil && ctx.Err() == nil; parked {
 		err = <-ended

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // patient is the configuration of a client that waits in a listener's queue.
@@ -69,7 +70,7 @@ func TestParkedClientsThatLeaveCostNoHandshake(t *testing.T) {
 		}
 		crowd.Wait()
 		before := s.computed.Load()
-		if err := s.visit(t.Context(), time.Second); err != nil {
+		if err := s.visit(t.Context(), parkedGoneAfter+goneAfter); err != nil { // it may be parked behind them
 			t.Errorf("the client after them: %v", err)
 		}
 		time.Sleep(time.Minute)
@@ -95,20 +96,20 @@ func (s *slowServer) addTurns(n int) {
 }
 
 func TestParkedDialOutlastsLostDatagrams(t *testing.T) {
-	for _, wait := range []time.Duration{19 * time.Second, 20500 * time.Millisecond, 22 * time.Second} { // one loses the invitation
+	for _, busy := range []time.Duration{19 * time.Second, 20500 * time.Millisecond, 22 * time.Second} { // one loses the invitation
 		synctest.Test(t, func(t *testing.T) {
 			n := &directNetwork{t: t}
 			s := &slowServer{broker: listenOn(t, lossyWrites{n.socket(), new(atomic.Int64)}, Config{}, echo)}
 			s.addTurns(-handshakeTurns())
-			time.AfterFunc(wait, func() { s.addTurns(handshakeTurns()) })
+			time.AfterFunc(busy, func() { s.addTurns(handshakeTurns()) })
 			began := time.Now()
 			c, err := DialQUIC(t.Context(), n.socket(), s.Listener.Addr().String(), s.Client, patient)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer c.Close(0, "")
-			if took := time.Since(began); took > wait+knockEvery {
-				t.Errorf("the dial took %v, although the listener was free after %v", took, wait)
+			if took := time.Since(began); took > busy+knockEvery {
+				t.Errorf("the dial took %v, although the listener was free after %v", took, busy)
 			}
 		})
 	}
@@ -163,6 +164,60 @@ func TestHandshakesYieldToUnreadPackets(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 		if n := back.Load(); n != clients {
 			t.Errorf("%d of %d clients were admitted soon after it", n, clients)
+		}
+	})
+}
+
+func TestNewDialsDoNotStarveParkedOnes(t *testing.T) {
+	onSlowQUICServer(t, func(t *testing.T, s *slowServer) {
+		const parked = 40
+		s.addTurns(-handshakeTurns())
+		var first, later sync.WaitGroup
+		for range parked {
+			first.Go(func() {
+				if err := s.visit(t.Context(), time.Minute); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		time.Sleep(knockEvery)
+		began := time.Now()
+		s.addTurns(handshakeTurns())
+		ctx, stop := context.WithTimeout(t.Context(), 10*parked*helloCost)
+		defer stop()
+		later.Go(func() {
+			for wait.Sleep(ctx, helloCost/2) { // more than the server can admit
+				later.Go(func() { _ = s.visit(ctx, time.Minute) })
+			}
+		})
+		first.Wait()
+		if took := time.Since(began); took > 5*parked*helloCost {
+			t.Errorf("%d parked clients needed %v, with %v for each handshake", parked, took, helloCost)
+		}
+		stop()
+		later.Wait()
+	})
+}
+
+func TestDialsThatIgnoreTheirInvitationsLockNoClientOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, client := identity(t)
+		s := &slowServer{broker: &broker{tb: t, Client: client}}
+		s.listenQUIC(t, server, Config{})
+		s.run(echo)
+		l := s.Listener.(*quicListener).lobby
+		s.addTurns(-handshakeTurns())
+		hello := append([]byte{0x80}, make([]byte, minPacketSize)...)
+		for port := range 1000 {
+			from := &net.UDPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1 + port} // only on the test's own network
+			l.hold(hello, nil, from)
+			l.knock(from)
+		}
+		s.addTurns(handshakeTurns())
+		for range 10 {
+			if err := s.visit(t.Context(), 2*maxYieldToParked); err != nil {
+				t.Fatal(err)
+			}
 		}
 	})
 }

@@ -172,21 +172,19 @@ func (l *Link) dialTransport(ctx context.Context, address string) (session.Conn,
 	defer cancel(nil)
 	expiry := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
 	defer expiry.Stop()
-	var queued atomic.Bool
+	var inQueue place
+	defer l.cfg.Pacer.endQueued(&inQueue)
 	began := time.Now()
 	conn, err := l.cfg.Dial(ctx, address, DialOptions{Timeout: timeout, Queued: func() {
-		if !queued.Swap(true) {
-			l.cfg.Pacer.queued.Add(1)
-		}
-		if time.Since(began) < maxQueued {
+		switch stay := l.cfg.Pacer.noteQueued(&inQueue, l.Searching()); {
+		case !stay:
+			cancel(session.ErrBusy)
+		case time.Since(began) < maxQueued:
 			expiry.Reset(timeout)
 		}
 	}})
-	if queued.Swap(true) {
-		l.cfg.Pacer.queued.Add(-1)
-	}
-	if errors.Is(err, context.Canceled) && errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
-		return nil, code.New(code.Unavailable, "dial %s: %w", address, context.DeadlineExceeded)
+	if cause := context.Cause(ctx); err != nil && (errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, session.ErrBusy)) {
+		return nil, code.New(code.Unavailable, "dial %s: %w", address, cause)
 	}
 	return conn, err
 }

@@ -5,8 +5,8 @@ package link
 import (
 	"context"
 	"errors"
+	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"margay.dev/client/internal/backoff"
@@ -23,11 +23,13 @@ import (
 type Pacer struct {
 	dialTimeout time.Duration
 	rng         *backoff.Rand
-	queued      atomic.Int32 // dials that a broker has put in its queue
 
 	mu     sync.Mutex
 	paths  map[string]*path // by address
 	latest *path            // the path that was measured last; nil if none was
+
+	queued    int       // dials that a broker has put in its queue
+	leftQueue time.Time // when the latest of them ended
 }
 
 // path is what the client knows about one address. Pacer.mu guards it.
@@ -61,8 +63,54 @@ func (p *Pacer) Waits(address string) Waits {
 	return p.waitsOf(p.paths[address])
 }
 
-// Queued reports whether a dial waits in the queue of a broker. That broker is alive, and has a crowd to admit.
-func (p *Pacer) Queued() bool { return p.queued.Load() > 0 }
+// SinceQueued returns how long ago a dial waited in the queue of a broker, or zero if one does. That broker was
+// alive, and had a crowd to admit.
+func (p *Pacer) SinceQueued() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.queued > 0:
+		return 0
+	case p.leftQueue.IsZero():
+		return math.MaxInt64
+	}
+	return max(time.Since(p.leftQueue), 1)
+}
+
+// place is one dial's share of [Pacer.queued]. Pacer.mu guards it.
+type place struct{ queued, ended bool }
+
+// noteQueued counts a dial that a broker has queued, and reports whether it should stay there. A dial that no
+// caller wants leaves if the client has another place. The broker has spent nothing on it yet.
+func (p *Pacer) noteQueued(at *place, wanted bool) (stay bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !at.queued && !at.ended {
+		at.queued = true
+		p.queued++
+	}
+	if wanted || p.queued == 1 {
+		return true
+	}
+	p.leaveQueue(at) // at once, so that the other dial stays
+	return false
+}
+
+// endQueued is called at the end of every dial.
+func (p *Pacer) endQueued(at *place) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.leaveQueue(at)
+}
+
+// leaveQueue is called with mu held.
+func (p *Pacer) leaveQueue(at *place) {
+	if at.queued {
+		p.queued--
+		p.leftQueue = time.Now()
+	}
+	*at = place{ended: true}
+}
 
 // waitsOf accepts nil for an address that was never dialed. The caller holds mu.
 func (p *Pacer) waitsOf(at *path) Waits {

@@ -5,10 +5,12 @@ package link
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -133,7 +135,7 @@ func TestDialLastsWhileTheBrokerConfirmsItsWait(t *testing.T) {
 				began := time.Now()
 				l.cfg.Dial = func(ctx context.Context, _ string, options DialOptions) (session.Conn, error) {
 					for wait.Sleep(ctx, time.Second) && time.Since(began) <= tc.confirmsFor {
-						if options.Queued(); !l.cfg.Pacer.Queued() {
+						if options.Queued(); l.cfg.Pacer.SinceQueued() != 0 {
 							t.Error("the pacer does not report the wait")
 						}
 					}
@@ -144,8 +146,49 @@ func TestDialLastsWhileTheBrokerConfirmsItsWait(t *testing.T) {
 				if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took > tc.want || took < tc.want-time.Second {
 					t.Errorf("the dial ended after %v with %v, want a timeout after %v", took, err, tc.want)
 				}
-				if l.cfg.Pacer.Queued() {
+				if l.cfg.Pacer.SinceQueued() == 0 {
 					t.Error("the pacer still reports the wait")
+				}
+			})
+		})
+	}
+}
+
+func TestClientKeepsOnlyThePlacesInQueuesThatItNeeds(t *testing.T) {
+	for name, tc := range map[string]struct{ wanted, want int32 }{
+		"no caller waits":  {0, 1},
+		"one caller waits": {1, 1},
+		"all callers wait": {3, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pacer := NewPacer(DefaultTimeout, newRand())
+				var queued, queuedAndWanted atomic.Int32
+				for i := range int32(3) {
+					l, _ := failingLink(t, DefaultTimeout, nil)
+					l.cfg.Pacer, l.cfg.Addresses = pacer, []string{fmt.Sprint("broker", i)}
+					patience := 2 * time.Second
+					if i < tc.wanted {
+						patience = time.Minute
+					}
+					l.cfg.Dial = func(ctx context.Context, _ string, options DialOptions) (session.Conn, error) {
+						queued.Add(1)
+						defer queued.Add(-1)
+						if i < tc.wanted {
+							queuedAndWanted.Add(1) // a second dial would have lost its place
+						}
+						for wait.Sleep(ctx, 1500*time.Millisecond) {
+							options.Queued()
+						}
+						return nil, ctx.Err()
+					}
+					ctx, cancel := context.WithTimeout(t.Context(), patience)
+					defer cancel()
+					go func() { _, _ = l.Conn(ctx) }()
+				}
+				time.Sleep(20 * time.Second)
+				if queued.Load() != tc.want || queuedAndWanted.Load() != tc.wanted {
+					t.Errorf("%d dials wait, and the callers needed %d; want %d and %d", queued.Load(), queuedAndWanted.Load(), tc.want, tc.wanted)
 				}
 			})
 		})

@@ -15,6 +15,9 @@ const (
 	// maxSparePause limits the wait of rule 3. Until it ends, a client that awaits no response may hear late
 	// of a further failure.
 	maxSparePause = 4 * time.Second
+	// The waits of rule 5. greetingPause lets a busy broker finish admitting the client.
+	greetingPause = 4 * time.Second
+	crowdPause    = 20 * time.Second
 	// freshSign is how long a sign of silence justifies the dial of a publisher's third follower.
 	freshSign = time.Second
 )
@@ -30,7 +33,8 @@ const (
 //     that. A crowd thus finishes its first handshakes before it adds more. If that broker falls silent, rule 2
 //     applies again.
 //  4. No dial is cancelled because another has succeeded. Its broker may have done the work already.
-//  5. While a broker has a dial of the client in its queue, followers and detours wait. That broker is not silent.
+//  5. While a broker has a dial of the client in its queue, and for greetingPause afterwards, followers and detours
+//     wait. That broker is not silent. Followers then wait until crowdPause has passed, as long as a broker responds.
 //
 // Router.mu guards it.
 type spares struct {
@@ -58,9 +62,13 @@ func (r *Router) pauseBefore(address string) time.Duration {
 	}
 	responding, dialing := r.countBrokers()
 	wantsThird := r.reads.Load() || time.Since(r.spares.signAt) < freshSign
-	switch {
-	case r.cfg.Pacer.Queued(): // the end of that dial wakes the followers
+	switch queued := r.cfg.Pacer.SinceQueued(); {
+	case queued == 0: // the end of that dial wakes the followers
 		return untilChange
+	case queued < greetingPause:
+		return greetingPause - queued
+	case queued < crowdPause && responding > 0:
+		return crowdPause - queued
 	case responding > 0 && responding+dialing >= minFollowers && !wantsThird:
 		return untilChange
 	case responding > 0:

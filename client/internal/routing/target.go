@@ -127,7 +127,7 @@ func (t *Target) Detours() (detours []*Target) {
 	}
 	t.r.mu.Lock()
 	defer t.r.mu.Unlock()
-	if time.Now().Before(t.r.spares.detoursAt) || t.r.cfg.Pacer.Queued() {
+	if time.Now().Before(t.r.spares.detoursAt) || t.r.cfg.Pacer.SinceQueued() < greetingPause {
 		return nil
 	}
 	for _, f := range t.r.followers {
