@@ -1,5 +1,6 @@
 import { Log, type Selector, type WriteOptions } from "./log.js";
 import { Change, type Data, Entry, type Value } from "./records.js";
+import { type Session } from "./session.js";
 import type { CallOptions } from "./signals.js";
 import { Subscription } from "./subscription.js";
 export interface PutOptions extends WriteOptions {
@@ -22,6 +23,7 @@ export interface WatchOptions extends Selector {
 /** A log that is read by key. */
 export declare class Cache extends Log {
     #private;
+    constructor(session: Session, kind: string, name: string);
     /** Returns the key's entry, without its headers, or undefined if the key is missing. */
     get(key: Data, options?: CallOptions): Promise<Entry | undefined>;
     /** Sets a key and returns its version. */

@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
+import { toBody } from "./combiner.js";
 import { duration, isFenced, lifetime, MargayError } from "./errors.js";
 import { Log, selection, selectorNames, writeNames, } from "./log.js";
-import { checkOptions, signalOf } from "./options.js";
-import { Change, Entry, toBytes, toData, toText } from "./records.js";
+import { checkOptions, realSignal, signalOf } from "./options.js";
+import { Change, Entry, lineOf, toBytes, toData, toText, } from "./records.js";
+import { Reply } from "./reply.js";
+import { segment } from "./session.js";
 import { Subscription } from "./subscription.js";
 const putNames = { ttlMs: true, ...writeNames };
 const incrementNames = { initialTtlMs: true, ...putNames };
@@ -15,15 +18,23 @@ function condition(version) {
     return version === 0 ? { "If-None-Match": "*" } : { "If-Match": `"${version}"` };
 }
 const keyQuery = (key, { ttlMs } = {}) => [
-    ["key", toBytes(key)],
+    ["key", typeof key === "string" ? key : toBytes(key)],
     ["ttl", lifetime(ttlMs)],
 ];
+/** The shortest TTL that is not sent as 0. A put refuses 0, which in a line means no expiry. */
+const minTtlMs = 0.001;
 const versionOf = (reply) => Number(reply.header("Margay-Version"));
 const conditionFailed = ({ status }) => status === 412;
 /** A failed condition is a result only if no earlier attempt can still take effect. */
 const failedForCertain = (reply, inDoubt) => conditionFailed(reply) && (!inDoubt || isFenced(reply.error()));
 /** A log that is read by key. */
 export class Cache extends Log {
+    /** The route of shared puts. A put is a publish with a key, which this route takes for any log. */
+    #records;
+    constructor(session, kind, name) {
+        super(session, kind, name);
+        this.#records = `${session.locate("streams", name)[0]}/${segment(this.name)}/records`;
+    }
     /** Returns the key's entry, without its headers, or undefined if the key is missing. */
     async get(key, options) {
         const signal = signalOf("get", options);
@@ -51,7 +62,29 @@ export class Cache extends Log {
     /** Sets a key and returns its version. */
     async put(key, value, options = {}) {
         checkOptions("put", options, putNames, { version: true, headers: true });
-        return versionOf(await this.#write({ method: "PUT", body: toBytes(toData(value)) }, key, options));
+        const { ttlMs, idempotencyKey } = options;
+        const data = toData(value);
+        const call = {
+            method: "PUT",
+            path: `${this.path}/key`,
+            query: keyQuery(key, options),
+            body: toBody(data),
+            signal: realSignal(options),
+        };
+        const record = { key, ttlMs, idempotencyKey };
+        const zeroTtl = typeof ttlMs === "number" && ttlMs < minTtlMs;
+        const { combiner } = this.session;
+        const shares = combiner.puts > 0 && this.mayShare(call, record) && !zeroTtl;
+        combiner.puts++;
+        try {
+            const stored = await (shares
+                ? combiner.publish(this.path, this.#records, lineOf(data, record), call)
+                : this.write(call, options));
+            return stored instanceof Reply ? versionOf(stored) : stored.offset + 1;
+        }
+        finally {
+            combiner.puts--;
+        }
     }
     /**
      * Sets a key only if it has `version`, which is 0 for a missing key. Returns the new version, or

@@ -1,4 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+// Concurrent publishes or puts to a log share requests. Each keeps its own sequence, deadline and result.
+// This file decides which records share one, and when it starts; shared.ts sends and repeats it.
+import { toBytes } from "./records.js";
 import { Flight, Write } from "./shared.js";
 import { checkSignal } from "./signals.js";
 /** The largest value that shares a request. A larger one would gain less than its encoding costs. */
@@ -7,6 +10,8 @@ const maxRecords = 128; // the span of sequences that a producer may have in fli
 const maxLength = 1 << 20; // characters of a request
 const maxRequests = 4; // in flight for a log; further records wait, and so form larger requests
 const patienceMs = 100; // then they stop waiting, because those requests may be stalled
+/** Returns a value as a body. A character takes at most three bytes, so short text needs no encoding. */
+export const toBody = (value) => typeof value === "string" && value.length * 3 <= maxSharedBytes ? value : toBytes(value);
 /** Removes the records of one request. */
 function take(waiting) {
     let count = 0;
@@ -17,24 +22,26 @@ function take(waiting) {
 }
 export class Combiner {
     session;
+    /** The client's unfinished puts. One that starts while there is none takes the cheaper, lone request. */
+    puts = 0;
     #backlogs = new Map();
     constructor(session) {
         this.session = session;
     }
-    /** Stores a record, which is given both as a line of NDJSON and as a call of its own. */
-    publish(log, line, alone) {
+    /** Stores a record, which is given both as a line of NDJSON for `path` and as a call of its own. */
+    publish(log, path, line, alone) {
         const { session } = this;
         const deadline = performance.now() + session.retryForMs;
         const add = (token) => new Promise((resolve) => {
             checkSignal(alone.signal);
-            this.#add(log, token, new Write(line, alone, deadline, resolve));
+            this.#add(log, path, token, new Write(line, alone, deadline, resolve));
         });
         // A function may return different users' tokens to different callers.
         return session.renewsToken ? Promise.resolve(session.token(alone.signal)).then(add) : add();
     }
-    #add(log, token, write) {
+    #add(log, path, token, write) {
         const id = token === undefined ? log : `${log} ${token}`;
-        const backlog = this.#backlogs.get(id) ?? this.#open(id, log, write.alone.path, token);
+        const backlog = this.#backlogs.get(id) ?? this.#open(id, log, path, token);
         backlog.waiting.push(write);
         if (backlog.scheduled)
             return;

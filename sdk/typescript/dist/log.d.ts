@@ -1,6 +1,7 @@
 import { type Calling, type Countdown } from "./calls.js";
 import { type Names } from "./options.js";
 import { type Ack, type Data, type RecordOptions, type Value } from "./records.js";
+import { Reply } from "./reply.js";
 import type { Call, Query } from "./request.js";
 import { type Session } from "./session.js";
 import { type LogSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
@@ -47,7 +48,9 @@ export declare class Log {
         ttl?: string;
     })): Promise<void>;
     protected append(route: string, given: Value, options: RecordOptions & WriteOptions, at?: string, calling?: Calling, replyWithin?: Countdown): Promise<Ack>;
-    protected appendLines(route: string, lines: string[], options: WriteOptions, call?: Partial<Call>): Promise<import("./reply.js").Reply>;
-    protected write(call: Call, options: WriteOptions): Promise<import("./reply.js").Reply>;
+    /** Reports whether a call's record may be a line of a shared request. */
+    protected mayShare({ body }: Call, options: RecordOptions & WriteOptions): boolean;
+    protected appendLines(route: string, lines: string[], options: WriteOptions, call?: Partial<Call>): Promise<Reply>;
+    protected write(call: Call, options: WriteOptions): Promise<Reply>;
     protected items<T>(call: Omit<Call, "method">, item: (data: never) => T): AsyncGenerator<Awaited<T>, void, unknown>;
 }

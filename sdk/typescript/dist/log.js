@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import { callingNames } from "./calls.js";
-import { maxSharedBytes } from "./combiner.js";
+import { maxSharedBytes, toBody } from "./combiner.js";
 import { duration, lifetime } from "./errors.js";
 import { checkOptions, realSignal } from "./options.js";
 import { headersOf, lineOf, recordNames, toBytes, toData, } from "./records.js";
-import { concatenate } from "./reply.js";
+import { concatenate, Reply } from "./reply.js";
 import { segment } from "./session.js";
 import { encodeSettings, logNames, } from "./settings.js";
 import { checkSignal } from "./signals.js";
@@ -19,10 +19,11 @@ export const selectorNames = {
 /** How often `create` tries to update a log that other callers keep changing. */
 const maxSetRounds = 100;
 /** A line would accept an empty key and drop a priority that is NaN, which a lone request refuses. */
-const mayShare = ({ idempotencyKey, key, shardKey, priority }) => idempotencyKey === undefined &&
+const meansSameInLine = ({ idempotencyKey, key, shardKey, priority, }) => idempotencyKey === undefined &&
     key?.length !== 0 &&
     shardKey !== "" &&
     Number.isInteger(priority ?? 0);
+const ackOf = (stored) => (stored instanceof Reply ? stored.json() : stored);
 export const selection = ({ key, prefix, pattern }) => [
     ["key", key],
     ["prefix", prefix],
@@ -89,21 +90,18 @@ export class Log {
             }
             query.push(["header", concatenate([toBytes(`${name}:`), toBytes(data)])]);
         }
-        // A character takes at most three bytes, so short text can share a request without being encoded.
-        const short = typeof value === "string" && value.length * 3 <= maxSharedBytes;
-        const body = short ? value : toBytes(value);
-        const call = {
-            method: "POST",
-            path: this.path + route,
-            query,
-            body,
-            replyWithin,
-            signal: realSignal(options),
-        };
-        if (this.session.producers.deduplicate && body.length <= maxSharedBytes && mayShare(options)) {
-            return this.session.combiner.publish(this.path, lineOf(value, options, at, calling), call);
-        }
-        return this.write(call, options).then((reply) => reply.json());
+        const path = this.path + route;
+        const signal = realSignal(options);
+        const call = { method: "POST", path, query, body: toBody(value), replyWithin, signal };
+        const stored = this.mayShare(call, options)
+            ? this.session.combiner.publish(this.path, path, lineOf(value, options, at, calling), call)
+            : this.write(call, options);
+        return stored.then(ackOf);
+    }
+    /** Reports whether a call's record may be a line of a shared request. */
+    mayShare({ body = "" }, options) {
+        const { deduplicate } = this.session.producers;
+        return deduplicate && body.length <= maxSharedBytes && meansSameInLine(options);
     }
     appendLines(route, lines, options, call) {
         const headers = { "Content-Type": "application/x-ndjson" };

@@ -2,12 +2,15 @@ import { MargayError } from "./errors.js";
 import type { Gateways } from "./gateways.js";
 import { type Identity, type Producers } from "./producers.js";
 import type { Ack } from "./records.js";
+import type { Reply } from "./reply.js";
 import type { Call, Sender } from "./request.js";
 /** What shared requests need of their session. */
 export interface FlightContext extends Sender {
     readonly gateways: Gateways;
     readonly producers: Producers;
 }
+/** A line's acknowledgement, or the response if its write has continued alone. */
+export type Stored = Ack | Reply;
 /** One call's record. */
 export declare class Write {
     #private;
@@ -21,10 +24,10 @@ export declare class Write {
     inDoubt: boolean;
     /** Whether the call has its result, or continues alone. */
     done: boolean;
-    constructor(line: string, alone: Call, deadline: number, resolve: (result: Ack | Promise<Ack>) => void);
+    constructor(line: string, alone: Call, deadline: number, resolve: (result: Stored | Promise<Stored>) => void);
     /** Returns the line for an attempt that begins now. */
     currentLine(): string;
-    finish(result: Ack | Promise<Ack>): void;
+    finish(result: Stored | Promise<Stored>): void;
     fail(cause: MargayError): void;
 }
 /** Where writes go. */

@@ -189,7 +189,7 @@ export class Flight {
         const reply = keepsSequence
             ? producers.proceed(log, call, this.identityOf(write))
             : producers.write(log, call, undefined);
-        write.finish(reply.then((stored) => stored.json()));
+        write.finish(reply);
     }
     /** Whether the attempt has left writes for {@link retry}. */
     get unfinished() {

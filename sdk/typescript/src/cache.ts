@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { toBody } from "./combiner.js";
 import { duration, isFenced, lifetime, MargayError } from "./errors.js";
 import {
   Log,
@@ -9,10 +10,20 @@ import {
   type WriteOptions,
   writeNames,
 } from "./log.js";
-import { checkOptions, type Names, signalOf } from "./options.js";
-import { Change, type Data, Entry, toBytes, toData, toText, type Value } from "./records.js";
-import type { Reply } from "./reply.js";
+import { checkOptions, type Names, realSignal, signalOf } from "./options.js";
+import {
+  Change,
+  type Data,
+  Entry,
+  lineOf,
+  toBytes,
+  toData,
+  toText,
+  type Value,
+} from "./records.js";
+import { Reply } from "./reply.js";
 import type { Call, Query } from "./request.js";
+import { type Session, segment } from "./session.js";
 import type { CallOptions } from "./signals.js";
 import { Subscription } from "./subscription.js";
 
@@ -48,9 +59,12 @@ function condition(version: number): Record<string, string> {
 }
 
 const keyQuery = (key: Data, { ttlMs }: PutOptions = {}): Query => [
-  ["key", toBytes(key)],
+  ["key", typeof key === "string" ? key : toBytes(key)],
   ["ttl", lifetime(ttlMs)],
 ];
+
+/** The shortest TTL that is not sent as 0. A put refuses 0, which in a line means no expiry. */
+const minTtlMs = 0.001;
 
 const versionOf = (reply: Reply) => Number(reply.header("Margay-Version"));
 const conditionFailed = ({ status }: { status: number }) => status === 412;
@@ -61,6 +75,14 @@ const failedForCertain = (reply: Reply, inDoubt: boolean) =>
 
 /** A log that is read by key. */
 export class Cache extends Log {
+  /** The route of shared puts. A put is a publish with a key, which this route takes for any log. */
+  readonly #records: string;
+
+  constructor(session: Session, kind: string, name: string) {
+    super(session, kind, name);
+    this.#records = `${session.locate("streams", name)[0]}/${segment(this.name)}/records`;
+  }
+
   /** Returns the key's entry, without its headers, or undefined if the key is missing. */
   async get(key: Data, options?: CallOptions): Promise<Entry | undefined> {
     const signal = signalOf("get", options);
@@ -86,9 +108,28 @@ export class Cache extends Log {
   /** Sets a key and returns its version. */
   async put(key: Data, value: Value, options: PutOptions = {}): Promise<number> {
     checkOptions("put", options, putNames, { version: true, headers: true });
-    return versionOf(
-      await this.#write({ method: "PUT", body: toBytes(toData(value)) }, key, options),
-    );
+    const { ttlMs, idempotencyKey } = options;
+    const data = toData(value);
+    const call: Call = {
+      method: "PUT",
+      path: `${this.path}/key`,
+      query: keyQuery(key, options),
+      body: toBody(data),
+      signal: realSignal(options),
+    };
+    const record = { key, ttlMs, idempotencyKey };
+    const zeroTtl = typeof ttlMs === "number" && ttlMs < minTtlMs;
+    const { combiner } = this.session;
+    const shares = combiner.puts > 0 && this.mayShare(call, record) && !zeroTtl;
+    combiner.puts++;
+    try {
+      const stored = await (shares
+        ? combiner.publish(this.path, this.#records, lineOf(data, record), call)
+        : this.write(call, options));
+      return stored instanceof Reply ? versionOf(stored) : stored.offset + 1;
+    } finally {
+      combiner.puts--;
+    }
   }
 
   /**

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Concurrent publishes to a log share requests. Each keeps its own sequence, deadline and result. This
-// file decides which records share one, and when it starts; shared.ts sends and repeats it.
+// Concurrent publishes or puts to a log share requests. Each keeps its own sequence, deadline and result.
+// This file decides which records share one, and when it starts; shared.ts sends and repeats it.
 
-import type { Ack } from "./records.js";
+import { type Data, toBytes } from "./records.js";
 import type { Call } from "./request.js";
-import { Flight, type FlightContext, type Target, Write } from "./shared.js";
+import { Flight, type FlightContext, type Stored, type Target, Write } from "./shared.js";
 import { checkSignal } from "./signals.js";
 
 /** The largest value that shares a request. A larger one would gain less than its encoding costs. */
@@ -14,6 +14,10 @@ const maxRecords = 128; // the span of sequences that a producer may have in fli
 const maxLength = 1 << 20; // characters of a request
 const maxRequests = 4; // in flight for a log; further records wait, and so form larger requests
 const patienceMs = 100; // then they stop waiting, because those requests may be stalled
+
+/** Returns a value as a body. A character takes at most three bytes, so short text needs no encoding. */
+export const toBody = (value: Data) =>
+  typeof value === "string" && value.length * 3 <= maxSharedBytes ? value : toBytes(value);
 
 /** The records for one log and credential. It exists while any is waiting or unfinished. */
 interface Backlog extends Target {
@@ -35,26 +39,28 @@ function take(waiting: Write[]): Write[] {
 }
 
 export class Combiner {
+  /** The client's unfinished puts. One that starts while there is none takes the cheaper, lone request. */
+  puts = 0;
   readonly #backlogs = new Map<string, Backlog>();
 
   constructor(private readonly session: FlightContext) {}
 
-  /** Stores a record, which is given both as a line of NDJSON and as a call of its own. */
-  publish(log: string, line: string, alone: Call): Promise<Ack> {
+  /** Stores a record, which is given both as a line of NDJSON for `path` and as a call of its own. */
+  publish(log: string, path: string, line: string, alone: Call): Promise<Stored> {
     const { session } = this;
     const deadline = performance.now() + session.retryForMs;
     const add = (token?: string) =>
-      new Promise<Ack>((resolve) => {
+      new Promise<Stored>((resolve) => {
         checkSignal(alone.signal);
-        this.#add(log, token, new Write(line, alone, deadline, resolve));
+        this.#add(log, path, token, new Write(line, alone, deadline, resolve));
       });
     // A function may return different users' tokens to different callers.
     return session.renewsToken ? Promise.resolve(session.token(alone.signal)).then(add) : add();
   }
 
-  #add(log: string, token: string | undefined, write: Write) {
+  #add(log: string, path: string, token: string | undefined, write: Write) {
     const id = token === undefined ? log : `${log} ${token}`;
-    const backlog = this.#backlogs.get(id) ?? this.#open(id, log, write.alone.path, token);
+    const backlog = this.#backlogs.get(id) ?? this.#open(id, log, path, token);
     backlog.waiting.push(write);
     if (backlog.scheduled) return;
     backlog.scheduled = true;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { type Calling, type Countdown, callingNames } from "./calls.js";
-import { maxSharedBytes } from "./combiner.js";
+import { maxSharedBytes, toBody } from "./combiner.js";
 import { duration, lifetime } from "./errors.js";
 import { checkOptions, type Names, realSignal } from "./options.js";
 import {
@@ -15,7 +15,7 @@ import {
   toData,
   type Value,
 } from "./records.js";
-import { concatenate } from "./reply.js";
+import { concatenate, Reply } from "./reply.js";
 import type { Call, Query } from "./request.js";
 import { type Session, segment } from "./session.js";
 import {
@@ -26,6 +26,7 @@ import {
   type Settings,
   type Untyped,
 } from "./settings.js";
+import type { Stored } from "./shared.js";
 import { type CallOptions, checkSignal } from "./signals.js";
 
 export interface WriteOptions extends CallOptions {
@@ -53,11 +54,18 @@ export const selectorNames: Names<Selector> = {
 const maxSetRounds = 100;
 
 /** A line would accept an empty key and drop a priority that is NaN, which a lone request refuses. */
-const mayShare = ({ idempotencyKey, key, shardKey, priority }: RecordOptions & WriteOptions) =>
+const meansSameInLine = ({
+  idempotencyKey,
+  key,
+  shardKey,
+  priority,
+}: RecordOptions & WriteOptions) =>
   idempotencyKey === undefined &&
   key?.length !== 0 &&
   shardKey !== "" &&
   Number.isInteger(priority ?? 0);
+
+const ackOf = (stored: Stored) => (stored instanceof Reply ? stored.json<Ack>() : stored);
 
 export const selection = ({ key, prefix, pattern }: Selector): Query => [
   ["key", key],
@@ -145,21 +153,19 @@ export class Log {
       }
       query.push(["header", concatenate([toBytes(`${name}:`), toBytes(data)])]);
     }
-    // A character takes at most three bytes, so short text can share a request without being encoded.
-    const short = typeof value === "string" && value.length * 3 <= maxSharedBytes;
-    const body = short ? value : toBytes(value);
-    const call: Call = {
-      method: "POST",
-      path: this.path + route,
-      query,
-      body,
-      replyWithin,
-      signal: realSignal(options),
-    };
-    if (this.session.producers.deduplicate && body.length <= maxSharedBytes && mayShare(options)) {
-      return this.session.combiner.publish(this.path, lineOf(value, options, at, calling), call);
-    }
-    return this.write(call, options).then((reply) => reply.json<Ack>());
+    const path = this.path + route;
+    const signal = realSignal(options);
+    const call: Call = { method: "POST", path, query, body: toBody(value), replyWithin, signal };
+    const stored: Promise<Stored> = this.mayShare(call, options)
+      ? this.session.combiner.publish(this.path, path, lineOf(value, options, at, calling), call)
+      : this.write(call, options);
+    return stored.then(ackOf);
+  }
+
+  /** Reports whether a call's record may be a line of a shared request. */
+  protected mayShare({ body = "" }: Call, options: RecordOptions & WriteOptions): boolean {
+    const { deduplicate } = this.session.producers;
+    return deduplicate && body.length <= maxSharedBytes && meansSameInLine(options);
   }
 
   protected appendLines(

@@ -13,6 +13,7 @@ import { copyOf, fromProblem, isFenced, MargayError, type Problem } from "./erro
 import type { Gateways } from "./gateways.js";
 import { type Identity, keyOf, type Producers, randomHex } from "./producers.js";
 import type { Ack } from "./records.js";
+import type { Reply } from "./reply.js";
 import type { Call, Sender } from "./request.js";
 import { cancelled, onAbort, sleep } from "./signals.js";
 
@@ -21,6 +22,9 @@ export interface FlightContext extends Sender {
   readonly gateways: Gateways;
   readonly producers: Producers;
 }
+
+/** A line's acknowledgement, or the response if its write has continued alone. */
+export type Stored = Ack | Reply;
 
 /** One call's record. */
 export class Write {
@@ -36,7 +40,7 @@ export class Write {
     readonly line: string,
     readonly alone: Call,
     readonly deadline: number,
-    private readonly resolve: (result: Ack | Promise<Ack>) => void,
+    private readonly resolve: (result: Stored | Promise<Stored>) => void,
   ) {
     this.#unlisten = onAbort(alone.signal, () => {
       this.fail(cancelled(alone.signal));
@@ -50,7 +54,7 @@ export class Write {
     return remaining ? `${this.line.slice(0, -1)},"reply_within":"${remaining}"}` : this.line;
   }
 
-  finish(result: Ack | Promise<Ack>) {
+  finish(result: Stored | Promise<Stored>) {
     this.done = true;
     this.#unlisten();
     this.resolve(result);
@@ -200,7 +204,7 @@ export class Flight {
     const reply = keepsSequence
       ? producers.proceed(log, call, this.identityOf(write))
       : producers.write(log, call, undefined);
-    write.finish(reply.then((stored) => stored.json<Ack>()));
+    write.finish(reply);
   }
 
   /** Whether the attempt has left writes for {@link retry}. */

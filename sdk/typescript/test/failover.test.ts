@@ -159,19 +159,19 @@ test("calls in a backoff hold no slot", async (t) => {
   );
   const cache = new Client({ url, token: "t", retryForMs: Infinity }).cache("c");
   const controller = new AbortController();
-  const put = () => cache.put("k", "v", { signal: controller.signal });
-  const puts = Array.from({ length: 100 }, () => assert.rejects(put(), { code: "cancelled" }));
+  const add = () => cache.increment("k", 1, { signal: controller.signal });
+  const adds = Array.from({ length: 100 }, () => assert.rejects(add(), { code: "cancelled" }));
   await eventually(() => refused === 100);
   assert.equal((await cache.get("k"))?.text, "v");
   controller.abort();
-  await Promise.all(puts);
+  await Promise.all(adds);
 });
 
 test("overdue calls do not each wait for a silent gateway", async (t) => {
   const url = await serve(t, () => {});
   const cache = new Client({ url, token: "t", retryForMs: 0, timeoutMs: 100 }).cache("c");
-  const puts = Array.from({ length: 300 }, () => cache.put("k", "v").catch((error) => error));
-  const sent = (await Promise.all(puts)).filter((error) => error.mayHaveHappened);
+  const adds = Array.from({ length: 300 }, () => cache.increment("k").catch((error) => error));
+  const sent = (await Promise.all(adds)).filter((error) => error.mayHaveHappened);
   assert.equal(sent.length, 64);
 });
 

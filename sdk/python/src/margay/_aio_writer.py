@@ -11,7 +11,7 @@ from ._errors import MargayError
 from ._fork import process
 from ._producers import Producers, Sending
 from ._session import Call, Session, T
-from ._shared import MAX_REQUESTS, PATIENCE, Backlog, Shared, Waiting
+from ._shared import MAX_REQUESTS, PATIENCE, Backlog, Puts, Shared, Waiting
 
 _Target = tuple[object, asyncio.AbstractEventLoop, str, str]  # process, loop, path and token
 
@@ -31,18 +31,25 @@ class Writer:
         self._session = session
         self._send = send
         self._producers = Producers(session.config.deduplicate)
+        self._puts = Puts()
         self._backlogs: dict[_Target, _Backlog] = {}
 
     async def send(self, call: Call[T]) -> T:
         """Sends any call of the user, and protects it against repeats if it is a write."""
+        if call.write and call.method == "PUT":
+            with self._puts.sending(call):
+                return await self._perform(call)
+        return await self._perform(call)
+
+    async def _perform(self, call: Call[T]) -> T:
         if call.write and call.write.line and self._producers.deduplicate:
-            record = self._add(call)
+            record = self._add(call.write.log, call)
             try:
                 await record.signal
             finally:
                 record.abandoned = True  # if it was cancelled before it was sent, it never is
             if record.ack:
-                return cast(T, record.ack)
+                return cast(T, record.write.read_line(record.ack))
             call = record.alone(self._session)
         if call.write is None:
             return cast(T, await self._send(call))
@@ -53,10 +60,10 @@ class Writer:
             except MargayError as error:
                 sending.failed(error)
 
-    def _add(self, call: Call[Any]) -> Waiting[asyncio.Future[None]]:
+    def _add(self, log: str, call: Call[Any]) -> Waiting[asyncio.Future[None]]:
         loop = asyncio.get_running_loop()
         # A function may return different users' tokens to different callers.
-        target = process(), loop, call.path, self._session.token()
+        target = process(), loop, log, self._session.token()
         backlog = self._backlogs.get(target) or self._backlogs.setdefault(target, _Backlog(target))
         record: Waiting[asyncio.Future[None]] = Waiting(call, loop.create_future())
         backlog.waiting.append(record)

@@ -37,6 +37,9 @@ from ._types import (
 # The largest value that shares a request. A larger one would gain less than its encoding costs.
 _MAX_SHARED = 16 << 10
 
+# The shortest TTL that is not sent as 0, in seconds.
+_MIN_TTL = 1e-6
+
 # How often `create` tries to update a log that other callers keep changing.
 _MAX_SET_ROUNDS = 100
 
@@ -58,15 +61,25 @@ class Log:
         self.given_name = name
         self.full_name = f"{tenant}/{namespace}/{self.name}"
         self.traced = kind == "queues"
-        self.collection = f"{namespace_path(tenant, namespace)}/{kind}"
+        parent = namespace_path(tenant, namespace)
+        self.collection = f"{parent}/{kind}"
         self.path = f"{self.collection}/{segment(self.name)}"
-        self.records = "/messages" if kind == "queues" else "/records"
+        # The route for records. A cache has none of its own, and a stream's takes any log.
+        self.records = f"{parent}/streams/{segment(self.name)}/records"
+        if kind == "queues":
+            self.records = f"{self.path}/messages"
 
     def group(self, name: str) -> str:
         return f"{self.path}/groups/{segment(name)}"
 
-    def write(self, call: Call[T], key: str | None, line: bytes = b"") -> Call[T]:
-        call.write = Write(self.path, check_key(key), line)
+    def write(
+        self,
+        call: Call[T],
+        key: str | None,
+        line: bytes = b"",
+        read_line: Callable[[Json], object] = ack_of,
+    ) -> Call[T]:
+        call.write = Write(self.path, check_key(key), line, self.records, read_line=read_line)
         return call
 
 
@@ -224,7 +237,7 @@ def publish(
             body if plain else NewRecord(body, key, headers, delay, ttl, priority, shard_key, at),
             calling,
         )
-    call = Call("POST", log.path + log.records, read, query, body)
+    call = Call("POST", log.records, read, query, body)
     call.reply_within = countdown
     return log.write(call, idempotency_key, line)
 
@@ -263,7 +276,7 @@ def publish_batch(
         return BatchAck(result["ids"], result.get("tickets"))
 
     headers = {"Content-Type": "application/x-ndjson", "Prefer": "return=representation"}
-    call = Call("POST", log.path + log.records, read, query, body, headers)
+    call = Call("POST", log.records, read, query, body, headers)
     return log.write(call, idempotency_key)
 
 
@@ -276,7 +289,8 @@ def get(log: Log, /, key: Data) -> Call[Entry | None]:
         expires = response.headers.get("Margay-Expires")
         return entry_of(key, response.content, _version(response), expires)
 
-    return Call("GET", log.path + "/key", read, [("key", to_bytes(key))])
+    raw = to_bytes(key)
+    return Call("GET", log.path + "/key", read, [("key", raw)], lookup=(log.path, raw))
 
 
 def _version(response: Response) -> int:
@@ -298,8 +312,18 @@ def put(
 ) -> Call[int]:
     """Sets a key and returns its version. The default `ttl` is the cache's; "none" overrides it."""
     query = [("key", to_bytes(key)), ("ttl", lifetime(ttl))]
-    call = Call("PUT", log.path + "/key", _version, query, value_bytes(value))
-    return log.write(call, idempotency_key)
+    body, line = value_bytes(value), b""
+    if idempotency_key is None and len(body) <= _MAX_SHARED and key and _means_same_in_line(ttl):
+        line = encode_line(NewRecord(body, key, ttl=ttl))  # a put is a publish with a key
+    call = Call("PUT", log.path + "/key", _version, query, body)
+    return log.write(call, idempotency_key, line, lambda result: result["offset"] + 1)
+
+
+def _means_same_in_line(ttl: Lifetime) -> bool:
+    """Rules out a TTL that may be sent as 0. A put refuses it, and a line would never expire."""
+    if isinstance(ttl, str):
+        return ttl == "none"
+    return ttl is None or seconds(ttl) >= _MIN_TTL
 
 
 def compare_and_set(

@@ -8,13 +8,14 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 
 from ._config import Config, check_token
 from ._errors import duration, from_response
 from ._gateway import Gateway
 from ._http import Address, Response
+from ._types import Json, ack_of
 
 T = TypeVar("T")
 
@@ -46,8 +47,10 @@ class Write:
     log: str  # its path
     key: str | None  # the user's idempotency key
     line: bytes = b""  # the record as NDJSON, if it may share a request
+    route: str = ""  # the path of that request
     refused: bool = False  # the key repeats a write that has only been refused so far
     in_doubt: bool = True  # the write that the key repeats may have been applied
+    read_line: Callable[[Json], Any] = ack_of  # converts the line's result to the call's
 
 
 @dataclass
@@ -67,6 +70,7 @@ class Call(Generic[T]):
     # The gateway that issued the receipts or the holder in the call. It is used while it is up.
     address: Address | None = None
     write: Write | None = None
+    lookup: tuple[str, bytes] | None = None  # a get's cache, by its path, and key
     reply_within: Countdown | None = None  # is added to the query, or to the write's line
     # Updates the call before each attempt, given whether an earlier one may have been applied.
     prepare: Callable[[bool], None] | None = None

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Requests that concurrent publishes to a log share. It performs no I/O.
+"""Requests that concurrent publishes or puts to a log share. It performs no I/O.
 
 Each record keeps its own sequence and result. The asyncio client repeats a shared request during
 an outage. Otherwise, a record that it does not store continues in a request of its own.
@@ -7,10 +7,12 @@ an outage. Otherwise, a record that it does not store continues in a request of 
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import secrets
 import time
 from collections import deque
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic
 
@@ -18,12 +20,31 @@ from ._errors import MargayError, is_outage
 from ._http import Response
 from ._producers import Identity, Producers
 from ._session import Call, Session, T, Write, check
-from ._types import Ack, ack_of
+from ._types import Json
 
 MAX_REQUESTS = 4  # in flight for a log; further records wait, and so form larger requests
 PATIENCE = 0.1  # seconds; then they stop waiting, because those requests may be stalled
 _MAX_RECORDS = 128  # the span of sequences that a producer may have in flight
 _MAX_BYTES = 1 << 20
+
+
+class Puts:
+    """A client's unfinished puts. Its set changes atomically, so threads need no lock."""
+
+    def __init__(self) -> None:
+        self._unfinished: set[int] = set()  # the ids of their calls
+
+    @contextlib.contextmanager
+    def sending(self, call: Call[Any]) -> Iterator[None]:
+        """Counts a put. One that starts while there is none takes the cheaper, lone request."""
+        assert call.write
+        if not self._unfinished:
+            call.write.line = b""
+        self._unfinished.add(id(call))
+        try:
+            yield
+        finally:
+            self._unfinished.discard(id(call))
 
 
 class Waiting(Generic[T]):
@@ -36,7 +57,7 @@ class Waiting(Generic[T]):
         self.signal = signal
         self.taken = False  # by a request
         self.abandoned = False  # by its caller, so it is not sent again
-        self.ack: Ack | None = None
+        self.ack: Json | None = None  # the result of its line, once it is stored
         # A refused record keeps its sequence, because a proxy may have repeated the request, and
         # passed on only the second response.
         self.first: Identity | None = None  # identity of its first request
@@ -107,7 +128,7 @@ class Shared:
         self._producers = producers
         self._records: list[Waiting[Any]] = records
         self._log = records[0].write.log
-        self._path = records[0].call.path
+        self._path = records[0].write.route
         self._producer = producers.acquire()
         self._first = producers.identify(self._producer, self._log, len(records))
         self._owns_retries = retry_for is not None
@@ -143,7 +164,7 @@ class Shared:
         self._producers.learn(self._log, response)
         for record, result in zip(self._records, check(response).json()["results"], strict=True):
             if (error := result.get("error")) is None:
-                record.ack = ack_of(result)
+                record.ack = result
             elif error["class"] != "unknown" and (error.get("fenced") or not self._in_doubt):
                 record.in_doubt = False
                 if error["class"] == "fatal":

@@ -341,6 +341,12 @@ class Entry(_Content):
         return parse_time(self._data["expires"]) if self._data.get("expires") else None
 
 
+def found_entry(key: bytes, item: Json) -> Entry:
+    """Returns the entry in a response for several keys, whose items lack their keys."""
+    item["key"], item["key_encoding"] = _encode(key)
+    return Entry(item)
+
+
 def entry_of(key: Data, value: bytes, version: int, expires: str | None) -> Entry:
     data: Json = {"version": version, "expires": expires}
     data["key"], data["key_encoding"] = _encode(key)

@@ -11,7 +11,7 @@ from ._errors import MargayError
 from ._fork import process
 from ._producers import Producers, Sending
 from ._session import Call, Session, T
-from ._shared import MAX_REQUESTS, PATIENCE, Backlog, Shared, Waiting
+from ._shared import MAX_REQUESTS, PATIENCE, Backlog, Puts, Shared, Waiting
 
 
 class _Turn:
@@ -36,17 +36,24 @@ class Writer:
         self._session = session
         self._send = send
         self._producers = Producers(session.config.deduplicate)
+        self._puts = Puts()
         self._backlogs = _Backlogs()
 
     def send(self, call: Call[T]) -> T:
         """Sends any call, and protects it against repeats if it is a write."""
+        if call.write and call.method == "PUT":
+            with self._puts.sending(call):
+                return self._perform(call)
+        return self._perform(call)
+
+    def _perform(self, call: Call[T]) -> T:
         if call.write is None:
             return cast(T, self._send(call))
         if call.write.line and self._producers.deduplicate:
             record = Waiting(call, _Turn())
             self._share(record)
             if record.ack:
-                return cast(T, record.ack)
+                return cast(T, record.write.read_line(record.ack))
             call = record.alone(self._session)
         sending = Sending(self._producers, call)
         while True:
@@ -61,7 +68,7 @@ class Writer:
         if own.owner != process():  # the parent's threads are gone, and one may have had the lock
             own = self._backlogs = _Backlogs()
         # A function may return different users' tokens to different callers.
-        target = record.call.path, self._session.token()
+        target = record.write.log, self._session.token()
         with own.lock:
             backlog = own.by_target.setdefault(target, Backlog(target[1]))
             backlog.waiting.append(record)

@@ -27,6 +27,7 @@ from . import (
     _work,
 )
 from ._aio_awaiter import Awaiter
+from ._aio_getter import Getter
 from ._aio_pool import Connection, Pool
 from ._aio_writer import Writer
 from ._attempts import FAILURES, Attempts
@@ -52,6 +53,7 @@ class Client:
         self._session = Session(config)
         self._http = Pool(config.verify, config.timeout)
         self._writer = Writer(self._session, self._send)
+        self._getter = Getter(self._session, self._send)
         self._awaiter = Awaiter(functools.partial(self._send, urgent=True))  # its polls are few
         self._workers = _closing.Workers()
 
@@ -390,6 +392,8 @@ def _once(
     async def method(self: _Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
         with span(self._log.given_name):
             call = build(self._log, *args, **kwargs)
+            if call.lookup:
+                return await self._client._getter.get(call)
             result = await self._client._writer.send(call)
             while call.then:
                 call = call.then
