@@ -27,6 +27,7 @@ tasks:
     summary: measure the CPU time per record of each feature through each interface (`-- --only replay --shards 32`); needs Linux and kcat
     deps: [build, sdk-tools]
     cmds:
+      - go build -o bin/interfaces ./bench/interfaces
       - cd sdk/typescript && node --import tsx tools/bench-interfaces.ts --python {{.PYTHON}} {{.CLI_ARGS}}
 
   peers:

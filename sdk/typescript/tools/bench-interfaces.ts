@@ -17,8 +17,10 @@ import { binary, newName, Server } from "../test/harness.js";
 const { values: flags } = parseArgs({
   options: {
     python: { type: "string", default: "python3" },
+    go: { type: "string", default: join(binary, "../interfaces") }, // built from bench/interfaces
     only: { type: "string", default: "" }, // a regular expression for "SIZE FEATURE INTERFACE"
     shards: { type: "string", default: "1" },
+    width: { type: "string", default: "64" }, // operations in flight, if a feature has no batches
     scale: { type: "string", default: "1" }, // multiplies the numbers of records
   },
 });
@@ -28,7 +30,11 @@ const inputs = [
   { size: "large", bytes: 200_000, records: 100 * scale, keys: 100 * scale, batch: 10 },
 ];
 type Input = (typeof inputs)[number];
-const width = 64; // gets or puts in flight
+type Work = () => Promise<unknown>;
+type Case = [name: string, count: number, run: () => Promise<number>];
+const commands = 20; // runs of a command that performs one operation
+const withoutLargeValues = /^(increment|lock|schedule) /;
+const pythonDriver = join(import.meta.dirname, "../../python/tools/bench_interfaces.py");
 
 const words = "order shipped größe Привет заказ 注文を 発送しました 配送 شحنة 배송 🙂".split(" ");
 let seed = 1;
@@ -77,7 +83,7 @@ async function execute(program: string, args: string[], input = "/dev/null") {
 }
 
 /** Runs work in this process, and returns its CPU seconds. */
-async function here(work: () => Promise<unknown>): Promise<number> {
+async function here(work: Work): Promise<number> {
   const before = process.cpuUsage();
   await work();
   const { user, system } = process.cpuUsage(before);
@@ -93,14 +99,17 @@ async function measure({ size, bytes, records, keys, batch }: Input) {
     return path;
   };
   const sample = save("sample", batch, valueAt);
+  const oneValue = save("value", 1, valueAt);
   const lines = save("lines", records, valueAt);
   const pairs = save("pairs", keys, (i) => `user/${i}\t${valueAt(i)}`);
   // The cases that read use the first stream and cache, and those that write use the others.
   const [stream, sink] = [client.stream(newName()), client.stream(newName())];
   const [cache, target] = [client.cache(newName()), client.cache(newName())];
-  const queue = client.queue(newName());
+  const [queue, service] = [client.queue(newName()), client.queue(newName())];
   const shards = Number(flags.shards);
-  for (const log of [stream, sink, cache, target, queue]) await log.create({ shards });
+  for (const log of [stream, sink, cache, target, queue, service]) await log.create({ shards });
+  // The idle group keeps the messages that the others have settled, for the groups of later cases.
+  for (const group of ["idle", "go"]) await queue.createGroup(group);
   const jobs = Math.min(records, 4 * keys);
   for (let sent = 0; sent < jobs; sent += batch) await queue.pushBatch(values);
   await execute(binary, ["pub", stream.name, "--lines"], lines);
@@ -110,17 +119,33 @@ async function measure({ size, bytes, records, keys, batch }: Input) {
     (await execute(binary, args.split(" "), input)).seconds;
   const kcat = (args: string, input?: string) => async () =>
     (await execute("kcat", `-q -F kcat.conf ${args}`.split(" "), input)).seconds;
-  const python = (feature: string, name: string, count: number) => async () => {
-    const script = join(import.meta.dirname, "../../python/tools/bench_interfaces.py");
-    const args = [script, server.context, feature, name, sample, count, batch, width];
-    return Number((await execute(flags.python, args.map(String))).text);
+  const repeated = (args: (i: number) => string, input?: string) => async () => {
+    let seconds = 0;
+    for (let i = 0; i < commands; i++) seconds += await cli(args(i), input)();
+    return seconds;
   };
-  const eachKey = (access: (key: string, i: number) => Promise<unknown>) => () => {
+  /** Returns the cases of the drivers in Go and Python, which print their own CPU seconds. */
+  const drivers = (feature: string, { name }: { name: string }, count: number): [Case, Case] => {
+    const given = { feature, log: name, values: sample, count, width: flags.width };
+    const args = Object.entries(given).map(([flag, value]) => `--${flag}=${value}`);
+    const run = async (program: string, ...first: string[]) =>
+      Number((await execute(program, [...first, ...args])).text);
+    return [
+      [`${feature} Go`, count, () => run(flags.go)],
+      [`${feature} Python`, count, () => run(flags.python, pythonDriver)],
+    ];
+  };
+  /** Returns a feature's cases in Go, Python and TypeScript. */
+  const clients = (feature: string, log: { name: string }, count: number, work: Work): Case[] => [
+    ...drivers(feature, log, count),
+    [`${feature} TypeScript`, count, () => here(work)],
+  ];
+  const eachKey = (operate: (i: number) => Promise<unknown>) => () => {
     let next = 0;
     const loop = async () => {
-      for (let i = next++; i < keys; i = next++) assert.ok(await access(`user/${i}`, i));
+      for (let i = next++; i < keys; i = next++) assert.ok(await operate(i));
     };
-    return here(() => Promise.all(Array.from({ length: width }, loop)));
+    return Promise.all(Array.from({ length: Number(flags.width) }, loop));
   };
   const drain = async (items: AsyncIterable<{ value: Uint8Array }>, count: number) => {
     let left = count;
@@ -165,12 +190,19 @@ async function measure({ size, bytes, records, keys, batch }: Input) {
   const consume = async () =>
     cli(`consume ${queue.name} --group ${await newGroup()} --count ${jobs} --ack -o raw`)();
 
+  const put = eachKey((i) => target.put(`user/${i}`, valueAt(i)));
+  const get = eachKey(async (i) => (await cache.get(`user/${i}`))?.value.length);
+  const increment = eachKey((i) => target.increment(`count/${i}`));
+  const call = eachKey((i) => service.call(valueAt(i)));
+  const schedule = eachKey((i) => queue.createSchedule(newName(), valueAt(i), { cron: "@yearly" }));
+  const scheduleArgs = () => `schedule create ${queue.name} ${newName()} v --cron @yearly`;
+
   const sub = `sub ${stream.name} --from earliest --end -o`;
-  const cases: [name: string, count: number, run: () => Promise<number>][] = [
+  const cases: Case[] = [
+    ...clients("publish", sink, records, publish),
     ["publish CLI", records, cli(`pub ${sink.name} --lines`, lines)],
     ["publish Kafka, kcat", records, kcat(`-P -t ${sink.name}`, lines)],
-    ["publish TypeScript", records, () => here(publish)],
-    ["publish Python", records, python("publish", sink.name, records)],
+    ...clients("replay", stream, records, subscribe),
     ["replay CLI, raw", records, cli(`${sub} raw`)],
     ["replay CLI, text", records, cli(`${sub} text`)],
     ["replay CLI, JSON", records, cli(`${sub} json`)],
@@ -178,44 +210,44 @@ async function measure({ size, bytes, records, keys, batch }: Input) {
     ["replay HTTP, pages of 1,000", records, () => here(pages(1000))],
     ["replay HTTP, pages of 100", records, () => here(pages(100))],
     ["replay Kafka, kcat", records, kcat(`-C -t ${stream.name} -c ${records}`)],
-    ["replay TypeScript", records, () => here(subscribe)],
-    ["replay Python", records, python("replay", stream.name, records)],
+    ...clients("put", target, keys, put),
     ["put CLI", keys, cli(`put ${target.name} --lines`, pairs)],
-    ["put TypeScript", keys, eachKey((key, i) => target.put(key, valueAt(i)))],
-    ["put Python", keys, python("put", target.name, keys)],
-    ["get TypeScript", keys, eachKey(async (key) => (await cache.get(key))?.value.length)],
-    ["get Python", keys, python("get", cache.name, keys)],
-    ["list TypeScript", keys, () => here(() => drain(cache.list(), keys))],
-    ["list Python", keys, python("list", cache.name, keys)],
+    ...clients("get", cache, keys, get),
+    ...clients("list", cache, keys, () => drain(cache.list(), keys)),
+    ...clients("watch", cache, keys, async () => drain(await cache.watch(), keys)),
+    ["watch CLI", keys, cli(`watch ${cache.name} --snapshot --count ${keys} -o raw`)],
+    ...clients("increment", target, keys, increment),
+    ["increment CLI", commands, repeated((i) => `incr ${target.name} count/${i}`)],
+    drivers("lock", target, keys)[0], // only Go and the CLI have locks
+    ["lock CLI", commands, repeated((i) => `lock ${target.name} lock/${i} -- /bin/true`)],
+    ...clients("work", queue, jobs, work),
     ["work CLI", jobs, consume],
-    ["work TypeScript", jobs, () => here(work)],
-    ["work Python", jobs, python("work", queue.name, jobs)],
+    ...clients("call", service, keys, call),
+    ["call CLI", commands, repeated(() => `call ${service.name}`, oneValue)],
+    ...clients("schedule", queue, keys, schedule),
+    ["schedule CLI", commands, repeated(scheduleArgs)],
   ];
-  const report = (name: string, count: number, ...seconds: number[]) => {
-    const cells = seconds.map((s) =>
-      ((s / count) * 1e6).toLocaleString("en", { maximumSignificantDigits: 2 }),
-    );
-    console.log(`| ${size} | ${name.replace(" ", " | ")} | ${cells.join(" | ")} |`);
-  };
-  const selected = (name: string) => new RegExp(flags.only).test(`${size} ${name}`);
-  for (const [name, count, run] of cases.filter(([name]) => selected(name))) {
-    if (name.endsWith("TypeScript")) await run(); // until its code is compiled
-    const before = serverSeconds();
-    const seconds = await run();
-    report(name, count, seconds, serverSeconds() - before);
-  }
-  // margay bench drives the Go client, on a node and with values of its own.
-  const go = [
-    ["publish", `pub --warmup 0s --in-flight ${batch}`, records],
-    ["replay", "sub", records],
-    ["put", `put --warmup 0s --keys ${keys}`, keys],
-    ["get", `get --warmup 0s --keys ${keys}`, keys],
-    ["work", "work --consumers 1", jobs],
-  ] as const;
-  for (const [feature, args, count] of go.filter(([feature]) => selected(`${feature} Go`))) {
-    const load = `--messages ${count} --size ${bytes} --shards ${shards} --json`;
-    const result = JSON.parse(await server.run(...`bench ${args} ${load}`.split(" ")));
-    report(`${feature} Go`, result.messages, result.client_cpu_seconds, result.server.cpu_seconds);
+  const selected = ([name]: Case) =>
+    new RegExp(flags.only).test(`${size} ${name}`) &&
+    (size === "small" || !withoutLargeValues.test(name));
+
+  // One worker replies to the calls of every interface. Its CPU time is in neither column.
+  await service.createGroup("g");
+  const replying = ["consume", service.name, "--group", "g", "--reply", "done"];
+  const replier = spawn(binary, replying, { ...server.options, stdio: "ignore" });
+  const replierEnded = once(replier, "exit");
+  try {
+    for (const [name, count, run] of cases.filter(selected)) {
+      if (name.endsWith("TypeScript")) await run(); // until its code is compiled
+      const before = serverSeconds();
+      const cells = [await run(), serverSeconds() - before].map((seconds) =>
+        ((seconds / count) * 1e6).toLocaleString("en", { maximumSignificantDigits: 2 }),
+      );
+      console.log(`| ${size} | ${name.replace(" ", " | ")} | ${cells.join(" | ")} |`);
+    }
+  } finally {
+    replier.kill();
+    await replierEnded;
   }
 }
 
