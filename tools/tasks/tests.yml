@@ -89,7 +89,7 @@ tasks:
     summary: run the stream, cache and queue scenarios on three brokers instead of one node
     env: { MARGAY_TEST_BROKERS: "3" }
     cmds:
-      - go test -count=1 -short -timeout 20m ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/tenants {{.CLI_ARGS}}
+      - go test -count=1 -short -timeout 20m ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/processors ./cluster/tests/tenants {{.CLI_ARGS}}
 
   test-slow-link:
     summary: run the scenarios and both SDKs' tests at 80 ms, 10 Mbit/s and 0.5% loss (`-- -only kafka/`); needs Linux, root, iproute2 and what `test-sdk` needs

@@ -76,24 +76,28 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
+// For some keys, the successor leaves the checkpoint in the blocked key's shard unchanged.
 func TestZombieNeitherCommitsNorBlocks(t *testing.T) {
-	w := newWorld(t, 1)
-	w.publish(5, 5, 1)
-	committing, _ := w.run()
-	auditing, _ := w.run()
-	w.publish(5, 5, 1)
-	w.run()
-	w.read = 5
-	if end := w.drive(committing); end == nil || end.Kind != Restart {
-		t.Errorf("got %+v after a commit, want a restart", end)
+	for key := range 8 {
+		w := newWorld(t, 2)
+		w.publish(8, 8, 1)
+		committing, _ := w.run()
+		auditing, _ := w.run()
+		w.publish(1, 1, 1)
+		w.input[8].Key = w.input[key].Key
+		w.run()
+		for range auditTicks {
+			auditing.Tick()
+		}
+		if end := w.drive(auditing); end == nil || end.Kind != Restart {
+			t.Errorf("key %d: got %+v after an audit, want a restart", key, end)
+		}
+		w.read = 8
+		if end := w.drive(committing); end == nil || end.Kind != Restart {
+			t.Errorf("key %d: got %+v after a commit, want a restart", key, end)
+		}
+		w.wantTotals(9, 9)
 	}
-	for range auditTicks {
-		auditing.Tick()
-	}
-	if end := w.drive(auditing); end == nil || end.Kind != Restart {
-		t.Errorf("got %+v after an audit, want a restart", end)
-	}
-	w.wantTotals(10, 10)
 }
 
 // The state repeats its counter of commits, so only the random bits tell the new batch from the lost one.
@@ -168,6 +172,20 @@ func TestStateAheadOfACutInputBlocks(t *testing.T) {
 		w.run()
 		w.wantTotals(20, 20)
 	}
+}
+
+func TestAcceptedLossCoversOnlyItsBlock(t *testing.T) {
+	w := newWorld(t, 1)
+	w.publish(1, 1, 1)
+	o, _ := w.run()
+	o.Tick()
+	w.drive(o)
+	w.output.last = map[string]uint64{}
+	w.publish(1, 1, 1)
+	w.wantBlock(CauseDiverged)
+	w.resume()
+	w.output.last[Keys("p").Checkpoints(0, 1, w.cfg.ShardOf)[0]] = 7
+	w.wantBlock(CauseDiverged)
 }
 
 func TestInterruptedResetBlocks(t *testing.T) {

@@ -58,6 +58,7 @@ func mutations() []mutation {
 	all = append(all, fileReplacementRules()...)
 	all = append(all, keptProducerRules()...)
 	all = append(all, postgresOutboxRules()...)
+	all = append(all, processorLossRules()...)
 	all = append(all, sharedBatchClientRules()...)
 	all = append(all, idleRules()...)
 	all = append(all, reservedKeyRules()...)

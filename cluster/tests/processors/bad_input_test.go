@@ -85,13 +85,12 @@ func TestBadRecordBlocksUntilItIsPassed(t *testing.T) {
 		c := f.connect()
 		for _, bad := range badRecords() {
 			f.drive(5, 2)
-			before := fmt.Sprint(f.billed)
 			at := f.publish(bad.key, bad.value)
 			next := f.publish("van-0", []byte(`{"Cents":3}`))
 			in := f.run(c, misbehave(c))
 			s := f.awaitBlock(bad.cause)
 			if s.Offset != at.Offset || s.Blocked.Offset != at.Offset || s.Lag != next.Offset+1-at.Offset || !strings.Contains(s.Blocked.Reason, bad.reason) {
-				t.Errorf("%s at offset %d, after %s: got %+v with %+v", bad.name, at.Offset, before, s, s.Blocked)
+				t.Errorf("%s at offset %d: got %+v with %+v", bad.name, at.Offset, s, s.Blocked)
 			}
 			time.Sleep(5 * time.Second)
 			f.wantBilled()
@@ -202,19 +201,24 @@ func TestRefusedEffectsBlockUntilTheyAreRepaired(t *testing.T) {
 		f.wantExact()
 		ok(t, in.stop())
 
-		grants := func(invoices token.Action) *client.Client {
+		grants := func(action token.Action, log string) *client.Client {
 			return f.connect(client.WithToken(f.node.Token("default", time.Hour,
 				token.Grant{Actions: []token.Action{token.Subscribe}, Resource: "default/default/trips"},
 				token.Grant{Actions: []token.Action{token.Read, token.Write}, Resource: "default/default/vehicles"},
 				token.Grant{Actions: []token.Action{token.Read, token.Write}, Resource: "default/default/revenue"},
-				token.Grant{Actions: []token.Action{invoices}, Resource: "default/default/invoices"})))
+				token.Grant{Actions: []token.Action{action}, Resource: "default/default/" + log})))
 		}
-		c := grants(token.Subscribe)
+		c := grants(token.Subscribe, "invoices")
 		in = f.run(c, bill(c, nil))
 		f.drive(10, 2)
 		wantRefusal("permission_denied")
 		ok(t, in.stop())
-		c = grants(token.Publish)
+		c = grants(token.Publish, "other") // a log that the client may not see has not been deleted
+		in = f.run(c, bill(c, nil))
+		time.Sleep(10 * time.Second)
+		wantRefusal("permission_denied")
+		ok(t, in.stop())
+		c = grants(token.Publish, "invoices")
 		f.run(c, bill(c, nil))
 		f.wantExact()
 	})

@@ -99,3 +99,34 @@ func TestDeletedProcessorCanStartAgain(t *testing.T) {
 		}
 	})
 }
+
+// Writing back the earlier values has the same result as a restore of only the state.
+func TestResumePassesOutputsThatAreAheadOfTheState(t *testing.T) {
+	withFleet(t, shards{1, 1, 2}, func(t *testing.T, f *fleet) {
+		ctx, vehicles := t.Context(), f.c.Cache("vehicles")
+		process := func(trips int) {
+			f.drive(trips, 1)
+			in := f.start(nil)
+			f.wantExact()
+			ok(t, in.stop())
+		}
+		process(2)
+		backup := must(vehicles.GetMany(ctx, "van-0", "margay-processor/billing/at/0/0"))(t)
+		process(3)
+		for key, e := range backup {
+			must(vehicles.Put(ctx, key, e.Value))(t)
+		}
+		f.start(nil)
+		if s := f.awaitBlock(control.BlockedDiverged); !strings.Contains(s.Blocked.Reason, "has effects of commits that the state has lost") {
+			t.Errorf("got %+v", s.Blocked)
+		}
+		if jobs := len(f.read("invoices")); jobs != 5 {
+			t.Errorf("got %d invoices before the resume, want 5", jobs)
+		}
+		ok(t, f.resume(0))
+		f.awaitIdle()
+		if trips, jobs := f.states()["van-0"].Trips, len(f.read("invoices")); trips != 5 || jobs != 8 {
+			t.Errorf("got %d trips and %d invoices, want 5 and 8", trips, jobs)
+		}
+	})
+}

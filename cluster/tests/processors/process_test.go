@@ -5,8 +5,8 @@ package processors_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -74,26 +74,22 @@ func TestMembersShareShardsAndHandThemOver(t *testing.T) {
 	})
 }
 
-// The paused handler outlasts the handover of its shard, and then tries to commit.
-func TestPausedInstanceHasNoEffect(t *testing.T) {
+func TestHandlerThatIsInterruptedNeitherBlocksNorRejects(t *testing.T) {
 	withFleet(t, oneShard, func(t *testing.T, f *fleet) {
-		var paused atomic.Bool
-		wake := make(chan struct{})
-		zombie := f.start(func(context.Context, *client.Tx, trip, *vehicle) error {
-			paused.Store(true)
-			<-wake
-			return nil
-		})
 		f.drive(10, 2)
-		time.Sleep(time.Second)
-		zombie.c.Close()
-		f.start(nil)
-		f.awaitIdle()
-		close(wake)
-		zombie.result(t)
-		if !paused.Load() {
-			t.Error("the first instance has not run")
+		for _, result := range []func(error) error{errors.Unwrap, client.RejectMessage} {
+			c := f.connect()
+			in := f.run(c, bill(c, func(ctx context.Context, _ *client.Tx, _ trip, _ *vehicle) error {
+				<-ctx.Done()
+				return result(fmt.Errorf("call: %w", ctx.Err()))
+			}), client.RejectTo(c.Queue("invoices")))
+			time.Sleep(3 * time.Second)
+			ok(t, in.stop())
+			if doc := must(f.describe())(t); doc.Lag != 10 || len(doc.Blocked()) > 0 || len(doc.Members) > 0 {
+				t.Errorf("got %+v after the stop", doc)
+			}
 		}
+		f.start(nil)
 		f.wantExact()
 	})
 }

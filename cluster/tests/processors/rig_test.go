@@ -250,9 +250,7 @@ func (f *fleet) states() map[string]vehicle {
 	states := map[string]vehicle{}
 	for e, err := range f.c.Cache("vehicles").List(f.t.Context()) {
 		ok(f.t, err)
-		if !strings.HasPrefix(e.Key, "margay-processor/") { // TEMP
 		states[e.Key] = must(f.c.CacheOf[vehicle]("vehicles").Decode(e.Value))(f.t)
-		} // TEMP
 	}
 	return states
 }
