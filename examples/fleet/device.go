@@ -26,6 +26,7 @@ func randomTarget() float64 { return float64(minTarget + rand.IntN(maxTarget-min
 // device is a refrigerator with its own API key and connections. Its fields survive a power cut.
 type device struct {
 	id, neighbor string
+	city         string
 	access       control.Context
 	cfg          config
 	ledger       *ledger

@@ -24,12 +24,17 @@ type fleet struct {
 	commands *client.Publisher
 	site     *site
 	devices  []*device
+	billers  [2]*biller
 	ledger   ledger
+	due      books // what the published trips must add up to; only operate writes it
 }
 
 func (f *fleet) close() {
 	for _, d := range f.devices {
 		d.switchOff()
+	}
+	for _, b := range f.billers {
+		b.switchOff()
 	}
 	f.site.close()
 	f.client.Close()
@@ -37,6 +42,7 @@ func (f *fleet) close() {
 
 // run simulates the fleet and audits it twice: with some devices off, and after they have returned.
 func (f *fleet) run(ctx context.Context) error {
+	f.startBillers()
 	tasks, running := errgroup.WithContext(ctx)
 	tasks.Go(func() error { return f.operate(running) })
 	tasks.Go(func() error { return f.killBrokers(running) })
@@ -55,6 +61,9 @@ func (f *fleet) run(ctx context.Context) error {
 	if _, err := f.audit(ctx); err != nil {
 		return err
 	}
+	if err := f.auditBilling(ctx); err != nil {
+		return err
+	}
 	f.out.Print("PASS")
 	return nil
 }
@@ -68,7 +77,7 @@ func (f *fleet) boot(devices ...*device) {
 // bootsPerSecond spreads out the start, because one machine computes both ends of every handshake.
 const bootsPerSecond = 20
 
-// operate starts the devices, sends commands and cuts power at random for the configured duration.
+// operate starts the devices, sends commands and trips, and cuts power at random for the configured duration.
 func (f *fleet) operate(ctx context.Context) error {
 	offUntil := make([]time.Time, len(f.devices))
 	for i := range offUntil {
@@ -88,6 +97,9 @@ func (f *fleet) operate(ctx context.Context) error {
 			}
 		}
 		if err := f.send(ctx, f.devices[rand.IntN(len(f.devices))]); err != nil {
+			return err
+		}
+		if err := f.dispatch(ctx, f.devices[rand.IntN(len(f.devices))]); err != nil {
 			return err
 		}
 		if err := f.ledger.failure(); err != nil {
@@ -112,7 +124,7 @@ func (f *fleet) send(ctx context.Context, d *device) error {
 	return err
 }
 
-// killBrokers kills a leader at even intervals, and restarts it after the failover.
+// killBrokers kills a leader and a biller at even intervals, and restarts them after the failover.
 func (f *fleet) killBrokers(ctx context.Context) error {
 	if err := f.showBrokers(ctx); err != nil {
 		return err
@@ -123,9 +135,11 @@ func (f *fleet) killBrokers(ctx context.Context) error {
 			break
 		}
 		log := []string{telemetry, commands, registry}[i%3]
+		f.billers[i%len(f.billers)].switchOff()
 		if err := f.killLeader(ctx, log, min(period/4, 15*time.Second)); err != nil {
 			return err
 		}
+		f.startBillers()
 	}
 	return ctx.Err()
 }

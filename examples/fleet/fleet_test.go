@@ -45,6 +45,18 @@ func TestFleet(t *testing.T) {
 		t.Errorf("%d forgeries were refused, want at least 4 for each device", acked.refusals)
 	}
 
+	if len(f.due) == 0 {
+		t.Error("no trip was billed")
+	}
+
+	t.Log("adding a cent that no trip has earned")
+	if _, _, err := f.client.Cache(revenue).Add(ctx, cities[0], 1); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.auditBilling(ctx); !errors.Is(err, errAudit) {
+		t.Errorf("audit of the billing = %v, want a failure", err)
+	}
+
 	t.Log("giving a device the operator's key")
 	d := f.devices[0]
 	d.switchOff()

@@ -20,6 +20,10 @@ const (
 	telemetry = "telemetry" // stream: device/ID/reading
 	commands  = "commands"  // stream: device/ID/command and device/ID/receipt
 	registry  = "registry"  // cache: device/ID/info, device/ID/session/BOOT and broker/NAME
+	trips     = "trips"     // stream: ID
+	accounts  = "accounts"  // cache with the processor's state: ID
+	revenue   = "revenue"   // cache of counters: CITY
+	invoices  = "invoices"  // queue: ID
 )
 
 // roles lists the grants of each role. {id} stands for the name of the caller's API key.
@@ -29,6 +33,12 @@ var roles = map[string][]string{
 		"publish:default/registry:device/{id}/session/+",
 		"publish:default/commands:device/{id}/receipt",
 		"subscribe:default/commands:device/{id}/command",
+	},
+	"billing": {
+		"subscribe:default/trips",
+		"read,write:default/accounts",
+		"read,write:default/revenue",
+		"publish:default/invoices",
 	},
 	"dashboard": {
 		"subscribe:default/*",
@@ -87,7 +97,7 @@ func provision(ctx context.Context, cfg config, cluster *local.Cluster, page net
 			c.Close()
 		}
 	}()
-	f := &fleet{cfg: cfg, out: out, cluster: cluster, client: c, commands: c.Publisher(commands)}
+	f := &fleet{cfg: cfg, out: out, cluster: cluster, client: c, commands: c.Publisher(commands), due: books{}}
 	keys := a.Keys(operator.Tenant)
 	var entries []client.Record
 	for i := range cfg.devices {
@@ -98,13 +108,22 @@ func provision(ctx context.Context, cfg config, cluster *local.Cluster, page net
 		}
 		d.access = operator
 		d.access.APIKey = key.Secret
+		d.city = cities[i*len(cities)/cfg.devices]
 		d.celsius = randomTarget()
 		d.target.Store(int64(d.celsius))
 		f.devices = append(f.devices, d)
-		entries = append(entries, record(topic(d.id, "info"), info{cities[i*len(cities)/cfg.devices]}))
+		entries = append(entries, record(topic(d.id, "info"), info{d.city}))
 	}
 	if _, err := c.Publisher(registry).PublishBatch(ctx, entries...); err != nil {
 		return nil, err
+	}
+	billing, err := keys.Create(ctx, admin.APIKeySpec{Name: "billing", Roles: []string{"billing"}})
+	if err != nil {
+		return nil, err
+	}
+	for i := range f.billers {
+		f.billers[i] = &biller{access: operator}
+		f.billers[i].access.APIKey = billing.Secret
 	}
 	key, err := keys.Create(ctx, admin.APIKeySpec{Name: "dashboard", Roles: []string{"dashboard"}})
 	if err != nil {
@@ -119,12 +138,17 @@ func provision(ctx context.Context, cfg config, cluster *local.Cluster, page net
 func deviceID(i int) string { return fmt.Sprintf("fridge-%03d", i+1) }
 
 func createSchema(ctx context.Context, a *admin.Client, tenant string) error {
-	for _, spec := range []admin.StreamSpec{{Name: telemetry, Shards: new(3)}, {Name: commands}} {
+	for _, spec := range []admin.StreamSpec{{Name: telemetry, Shards: new(3)}, {Name: commands}, {Name: trips, Shards: new(2)}} {
 		if _, err := a.CreateStream(ctx, spec); err != nil {
 			return err
 		}
 	}
-	if _, err := a.CreateCache(ctx, admin.CacheSpec{Name: registry}); err != nil {
+	for _, name := range []string{registry, accounts, revenue} {
+		if _, err := a.CreateCache(ctx, admin.CacheSpec{Name: name}); err != nil {
+			return err
+		}
+	}
+	if _, err := a.CreateQueue(ctx, admin.QueueSpec{Name: invoices}); err != nil {
 		return err
 	}
 	for name, grants := range roles {

@@ -70,7 +70,7 @@ func (s *site) close() {
 	s.transport.CloseIdleConnections()
 }
 
-// readLogs returns the contents of the three logs, by the same routes and credential as the page.
+// readLogs returns the contents of the devices' logs, by the same routes and credential as the page.
 func (s *site) readLogs(ctx context.Context) (map[string][]item, error) {
 	logs := map[string][]item{}
 	for name, route := range map[string]string{
