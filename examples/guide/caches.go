@@ -11,64 +11,57 @@ import (
 	"margay.dev/client"
 )
 
+// Session is a cache's value.
+type Session struct{ Cart []string }
+
 func session(ctx context.Context, c *client.Client) error {
-	sessions := c.Cache("sessions")
-	version, err := sessions.Put(ctx, "user/1", []byte("token"), client.TTL(30*time.Minute))
-	if err != nil {
+	sessions := c.CacheOf[Session]("sessions")
+	if _, err := sessions.Put(ctx, "user/2", Session{}, client.TTL(30*time.Minute)); err != nil {
 		return err // client.AsError(err).Class reports whether the value may be stored
 	}
-	e, err := sessions.Get(ctx, "user/1")
+	s, err := sessions.Get(ctx, "user/2")
 	if errors.Is(err, client.ErrNotFound) {
 		return errors.New("signed out")
 	}
+	fmt.Println(s.Cart)
+	return err
+}
+
+func addToCart(ctx context.Context, sessions *client.CacheOf[Session], item string) error {
+	_, err := sessions.Update(ctx, "user/2", func(s *Session, _ bool) error {
+		s.Cart = append(s.Cart, item)
+		return nil
+	})
+	return err
+}
+
+// rename moves a value to a free key.
+func rename(ctx context.Context, users *client.Cache, from, to string) error {
+	old, err := users.Get(ctx, from)
 	if err != nil {
 		return err
 	}
-	fmt.Println(string(e.Value), e.Version == version, time.Until(e.Expires))
-	return nil
+	_, err = users.Commit(ctx,
+		client.Record{Key: []byte(to), Value: old.Value}.With(client.IfAbsent()),
+		client.Record{Key: []byte(from)}.With(client.IfVersion(old.Version))) // no value: a deletion
+	return err
 }
 
-// change applies f to a key's value atomically, retrying on conflict.
-func change(ctx context.Context, k *client.Cache, key string, f func(old []byte) []byte) error {
-	for {
-		e, err := k.Get(ctx, key)
-		if err != nil && !errors.Is(err, client.ErrNotFound) {
+// follow keeps a copy of the sessions in now.
+func follow(ctx context.Context, sessions *client.CacheOf[Session], now map[string]Session) error {
+	for item, err := range sessions.Watch(ctx, client.Prefix("user/"), client.WithSnapshot()) {
+		switch {
+		case err != nil:
 			return err
-		}
-		opts := []client.PutOption{client.IfVersion(e.Version)} // version 0: the key is absent
-		if !e.Expires.IsZero() {
-			opts = append(opts, client.TTL(max(time.Until(e.Expires), time.Millisecond)))
-		}
-		_, err = k.Put(ctx, key, f(e.Value), opts...)
-		if !errors.Is(err, client.ErrConflict) {
-			return err
-		}
-	}
-}
-
-func follow(ctx context.Context, flags *client.Cache) (map[string]string, error) {
-	w, err := flags.Watch(ctx, client.Prefix("checkout/"), client.WithSnapshot())
-	if err != nil {
-		return nil, err
-	}
-	defer w.Close()
-	now := map[string]string{}
-	for ch, err := range w.Changes(ctx) {
-		if err != nil {
-			return now, err
-		}
-		switch ch.Kind {
-		case client.Put:
-			now[ch.Entry.Key] = string(ch.Entry.Value)
-		case client.Deleted, client.Expired:
-			delete(now, ch.Entry.Key)
-		case client.Reset:
+		case item.Err != nil, item.Kind == client.Deleted, item.Kind == client.Expired:
+			delete(now, item.Key) // item.Err: the value is no valid Session
+		case item.Kind == client.Put:
+			now[item.Key] = item.Value
+		case item.Kind == client.Reset:
 			clear(now) // a snapshot follows
-		case client.SnapshotComplete:
-			fmt.Println("initial state:", now)
 		}
 	}
-	return now, nil
+	return nil
 }
 
 func mirrored(ctx context.Context, c *client.Client) error {

@@ -242,6 +242,7 @@ func TestDurable(t *testing.T) {
 
 func TestPublishing(t *testing.T) {
 	ctx, c := start(t, "orders", "readings")
+	must(t, placeOrder(ctx, c))
 	p := c.Publisher("orders")
 	if err := together(ctx, p, "order-42", [][]byte{[]byte("a"), []byte("b"), []byte("c"), []byte("d")}); err != nil {
 		t.Fatal(err)
@@ -263,7 +264,7 @@ func TestPublishing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for stream, want := range map[string]int{"orders": 7, "readings": 4} {
+	for stream, want := range map[string]int{"orders": 8, "readings": 4} {
 		s, err := c.Subscribe(ctx, stream, client.FromEarliest(), client.UntilMark())
 		if err != nil {
 			t.Fatal(err)
@@ -293,26 +294,8 @@ func TestCaches(t *testing.T) {
 	if err := session(ctx, c); err != nil {
 		t.Fatal(err)
 	}
-	flags := c.Cache("flags")
-	var all sync.WaitGroup
-	for range 8 {
-		all.Go(func() {
-			if err := change(ctx, flags, "checkout/new", func(old []byte) []byte { return append(old, 'x') }); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	all.Wait()
-	if e, err := flags.Get(ctx, "checkout/new"); err != nil || string(e.Value) != "xxxxxxxx" {
-		t.Errorf("value after eight changes = %q, %v; want xxxxxxxx", e.Value, err)
-	}
 	if err := mirrored(ctx, c); err != nil {
 		t.Error(err)
-	}
-	short, end := context.WithTimeout(ctx, time.Second/4)
-	defer end()
-	if now, err := follow(short, flags); err == nil || len(now) > 1 {
-		t.Errorf("follow = %v, %v; want at most one key and an error", now, err)
 	}
 	locks := c.Cache("locks")
 	first, err := elect(ctx, locks, "reports", "ann")

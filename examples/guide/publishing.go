@@ -9,6 +9,15 @@ import (
 	"margay.dev/client"
 )
 
+// Order is a stream's value.
+type Order struct{ Cents int64 }
+
+func placeOrder(ctx context.Context, c *client.Client) error {
+	orders := c.StreamOf[Order]("orders")
+	_, err := orders.Publish(ctx, "order-42", Order{Cents: 1250})
+	return err
+}
+
 func together(ctx context.Context, p *client.Publisher, order string, lines [][]byte) error {
 	for n, line := range lines {
 		rec := client.Record{

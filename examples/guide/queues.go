@@ -37,6 +37,25 @@ func finishPart(ctx context.Context, c *client.Client, order, part string, total
 	return err
 }
 
+// coalesced returns a handler that runs reindex once for all the waiting jobs of a key.
+func coalesced(c *client.Client, reindex func(ctx context.Context, key string) error) client.Handler {
+	return func(ctx context.Context, m *client.Message) error {
+		key, covered := string(m.Key), c.CacheOf[uint64]("reindexed")
+		if end, err := covered.Get(ctx, key); err == nil && m.Offset < end {
+			return nil // a run began after this push
+		}
+		shards, err := c.Offsets(ctx, "reindex") // before the work reads its data
+		if err != nil {
+			return err
+		}
+		if err := reindex(ctx, key); err != nil {
+			return err
+		}
+		_, err = covered.Put(ctx, key, shards[m.Shard].Latest)
+		return err
+	}
+}
+
 func watchOrders(ctx context.Context, c *client.Client, name string) (*client.Consumer, error) {
 	events, err := c.Queue("shop").Consume(ctx, name, client.EnsureGroup(client.GroupConfig{
 		Filter:      client.MatchKeys("orders/eu/#"),

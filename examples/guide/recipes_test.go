@@ -5,6 +5,9 @@ package guide
 import (
 	"context"
 	"errors"
+	"maps"
+	"strconv"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -77,22 +80,93 @@ func TestShipmentWaitsForEveryPart(t *testing.T) {
 	})
 }
 
-func TestCompareAndSetKeepsTheTTL(t *testing.T) {
+func TestWatchSeesEveryUpdateOfACart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := margaytest.Start(t)
+		_, err := n.Admin().EnsureCache(t.Context(), admin.CacheSpec{Name: "sessions"})
+		must(t, err)
+		sessions := n.Connect().CacheOf[Session]("sessions")
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		var all errgroup.Group
+		for range 8 {
+			all.Go(func() error { return addToCart(ctx, sessions, "hat") })
+		}
+		now := map[string]Session{}
+		if err := follow(ctx, sessions, now); !errors.Is(err, context.DeadlineExceeded) || len(now["user/2"].Cart) != 8 {
+			t.Errorf("the watch ended with %v and %v, want eight hats", now, err)
+		}
+		must(t, all.Wait())
+	})
+}
+
+func TestRenameChangesBothKeysOrNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, n := t.Context(), margaytest.Start(t)
-		_, err := n.Admin().EnsureCache(ctx, admin.CacheSpec{Name: "carts"})
+		_, err := n.Admin().EnsureCache(ctx, admin.CacheSpec{Name: "users"})
 		must(t, err)
-		carts := n.Connect().Cache("carts")
-		_, err = carts.Put(ctx, "ada", nil, client.TTL(10*time.Second))
+		users := n.Connect().Cache("users")
+		for _, name := range []string{"ada", "bob"} {
+			_, err := users.Put(ctx, name, []byte(name))
+			must(t, err)
+		}
+		if err := rename(ctx, users, "ada", "bob"); !errors.Is(err, client.ErrConflict) {
+			t.Errorf("a rename to a taken key = %v, want a conflict", err)
+		}
+		must(t, rename(ctx, users, "ada", "eve"))
+		got, err := users.GetMany(ctx, "ada", "bob", "eve")
+		if err != nil || len(got) != 2 || string(got["eve"].Value) != "ada" || string(got["bob"].Value) != "bob" {
+			t.Errorf("got %v, %v", got, err)
+		}
+	})
+}
+
+func TestCoalescedJobsRunRarelyAndSeeTheLastChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := margaytest.Start(t)
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		_, err := n.Admin().EnsureQueue(ctx, admin.QueueSpec{Name: "reindex", Shards: new(3)})
 		must(t, err)
-		time.Sleep(6 * time.Second)
-		must(t, change(ctx, carts, "ada", func([]byte) []byte { return []byte("a hat") }))
-		time.Sleep(3 * time.Second)
-		_, err = carts.Get(ctx, "ada")
+		_, err = n.Admin().EnsureCache(ctx, admin.CacheSpec{Name: "reindexed"})
 		must(t, err)
-		time.Sleep(2 * time.Second)
-		if _, err := carts.Get(ctx, "ada"); !errors.Is(err, client.ErrNotFound) {
-			t.Errorf("Get after the TTL = %v, want ErrNotFound", err)
+		c := n.Connect()
+		const keys, changes = 5, 100
+		var mu sync.Mutex
+		current, indexed, runs := map[string]int{}, map[string]int{}, 0
+		reindex := func(_ context.Context, key string) error {
+			mu.Lock()
+			runs++
+			read, fails := current[key], runs%4 == 0
+			mu.Unlock()
+			time.Sleep(time.Second) // further changes arrive meanwhile
+			if fails {
+				return errors.New("the index is down")
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			indexed[key] = read
+			return nil
+		}
+		var worker errgroup.Group
+		worker.Go(func() error {
+			return c.Queue("reindex").Work(ctx, "indexers", coalesced(c, reindex),
+				client.Concurrency(keys), client.EnsureGroup(client.GroupConfig{OrderByKey: true}))
+		})
+		for i := range keys * changes {
+			key := strconv.Itoa(i % keys)
+			mu.Lock()
+			current[key]++
+			mu.Unlock()
+			_, err := c.Queue("reindex").Push(ctx, client.Record{Key: []byte(key)})
+			must(t, err)
+			time.Sleep(10 * time.Millisecond)
+		}
+		acked := n.AwaitIdle("reindex", "indexers").Totals.Acked
+		stop()
+		must(t, worker.Wait())
+		if !maps.Equal(indexed, current) || acked != keys*changes || runs > keys*changes/10 {
+			t.Errorf("%d runs for %d jobs have indexed %v, want few runs and %v", runs, acked, indexed, current)
 		}
 	})
 }

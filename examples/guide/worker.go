@@ -4,7 +4,6 @@ package guide
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -22,7 +21,7 @@ func runWorker() error {
 		return err
 	}
 	defer c.Close()
-	return c.Queue("emails").Work(ctx, "mailers", client.JSON(send), client.Concurrency(8))
+	return c.QueueOf[Email]("emails").Work(ctx, "mailers", send, client.Concurrency(8))
 }
 
 func send(ctx context.Context, m *client.Message, e Email) error {
@@ -46,10 +45,6 @@ func deliver(_ context.Context, to, idempotencyKey string) error {
 }
 
 func pushEmail(ctx context.Context, c *client.Client) error {
-	job, err := json.Marshal(Email{To: "ada"})
-	if err != nil {
-		return err
-	}
-	_, err = c.Queue("emails").Push(ctx, client.Record{Value: job})
+	_, err := c.QueueOf[Email]("emails").Push(ctx, "ada", Email{To: "ada"})
 	return err
 }

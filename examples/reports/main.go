@@ -36,8 +36,8 @@ type result struct {
 }
 
 type app struct {
-	jobs    *client.Queue
-	results *client.Cache
+	jobs    *client.QueueOf[job]
+	results *client.CacheOf[result]
 }
 
 func main() {
@@ -61,8 +61,8 @@ func run(ctx context.Context, listener net.Listener) error {
 		return err
 	}
 	defer c.Close()
-	a := &app{jobs: c.Queue("reports"), results: c.Cache("report-results")}
-	if err := a.declare(ctx); err != nil {
+	a := &app{jobs: c.QueueOf[job]("reports"), results: c.CacheOf[result]("report-results")}
+	if err := declare(ctx, c); err != nil {
 		return err
 	}
 
@@ -73,11 +73,11 @@ func run(ctx context.Context, listener net.Listener) error {
 	defer web.Close()      //nolint:errcheck // the program is ending
 	go web.Serve(listener) //nolint:errcheck // it returns once it is closed
 
-	return a.jobs.Work(ctx, "writers", client.JSON(a.writeReport), client.Concurrency(4))
+	return a.jobs.Work(ctx, "writers", a.writeReport, client.Concurrency(4))
 }
 
 // declare runs at the start of every instance. With the same settings, nothing changes.
-func (a *app) declare(ctx context.Context) error {
+func declare(ctx context.Context, c *client.Client) error {
 	catalog, err := admin.Named("local")
 	if err != nil {
 		return err
@@ -90,8 +90,8 @@ func (a *app) declare(ctx context.Context) error {
 	if _, err := catalog.EnsureCache(ctx, admin.CacheSpec{Name: "report-results", TTL: &twoDays}); err != nil {
 		return err
 	}
-	_, err = a.jobs.Schedule("nightly").Create(ctx, client.ScheduleConfig{
-		Cron: "0 3 * * *", Zone: "Europe/Berlin", Value: encode(job{Topic: "sales"}),
+	_, err = c.Queue("reports").Schedule("nightly").Create(ctx, client.ScheduleConfig{
+		Cron: "0 3 * * *", Zone: "Europe/Berlin", Value: []byte(`{"topic": "sales"}`),
 	})
 	return err
 }
@@ -102,10 +102,10 @@ func (a *app) writeReport(ctx context.Context, m *client.Message, j job) error {
 	if tick, ok := m.Tick(); ok {
 		key = tick.Schedule // a schedule's key holds its latest report
 	}
-	if _, err := a.results.Put(ctx, key, encode(result{State: "running"})); err != nil {
+	if _, err := a.results.Put(ctx, key, result{State: "running"}); err != nil {
 		return err
 	}
-	_, err := a.results.Put(ctx, key, encode(result{State: "done", Report: "all about " + j.Topic}))
+	_, err := a.results.Put(ctx, key, result{State: "done", Report: "all about " + j.Topic})
 	return err
 }
 
@@ -116,13 +116,13 @@ func (a *app) order(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	ack, err := a.jobs.Push(r.Context(), client.Record{Value: encode(job{Topic: string(topic)})})
+	ack, err := a.jobs.Push(r.Context(), "", job{Topic: string(topic)})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
 	id := client.MessageID{Shard: ack.Shard, Offset: ack.Offset}.String()
-	_, err = a.results.Put(r.Context(), id, encode(result{State: "queued"}), client.IfAbsent())
+	_, err = a.results.Put(r.Context(), id, result{State: "queued"}, client.IfAbsent())
 	if err != nil && !errors.Is(err, client.ErrConflict) { // a conflict: the job has begun
 		log.Printf("note job %s as queued: %v", id, err)
 	}
@@ -133,34 +133,26 @@ func (a *app) order(w http.ResponseWriter, r *http.Request) {
 // follow sends a job's state, and then each change, until the job is done.
 func (a *app) follow(w http.ResponseWriter, r *http.Request) {
 	key := r.PathValue("key")
-	if _, err := a.results.Get(r.Context(), key); key == "" || errors.Is(err, client.ErrNotFound) {
+	switch _, err := a.results.Get(r.Context(), key); {
+	case key == "" || errors.Is(err, client.ErrNotFound):
 		http.NotFound(w, r)
 		return
-	}
-	watch, err := a.results.Watch(r.Context(), client.Key(key), client.WithSnapshot())
-	if err != nil {
+	case err != nil:
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	defer watch.Close()
-	for change, err := range watch.Changes(r.Context()) {
-		if err != nil || change.Kind == client.Expired || change.Kind == client.Deleted {
+	for change, err := range a.results.Watch(r.Context(), client.Key(key), client.WithSnapshot()) {
+		if err != nil || change.Err != nil || change.Kind == client.Expired || change.Kind == client.Deleted {
 			return
 		}
 		if change.Kind != client.Put {
 			continue
 		}
 		// If the client has left, the watch ends with the request's context.
-		_, _ = fmt.Fprintf(w, "%s\n", change.Entry.Value)
+		_ = json.NewEncoder(w).Encode(change.Value)
 		_ = http.NewResponseController(w).Flush()
-		var now result
-		if json.Unmarshal(change.Entry.Value, &now) != nil || now.State == "done" {
+		if change.Value.State == "done" {
 			return
 		}
 	}
-}
-
-func encode(v any) []byte {
-	b, _ := json.Marshal(v) // never fails for a job or a result
-	return b
 }

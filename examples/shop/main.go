@@ -108,9 +108,7 @@ func (s *shop) setup(ctx context.Context, logs *admin.Client) error {
 	if _, err := logs.EnsureQueue(ctx, admin.QueueSpec{Name: "payments"}); err != nil {
 		return err
 	}
-	// The window must outlast an outage of the relays, or a sale could be stored and summed twice.
-	sales := admin.StreamSpec{Name: "sales", DedupWindow: new(admin.Duration(time.Hour))}
-	if _, err := logs.EnsureStream(ctx, sales); err != nil {
+	if _, err := logs.EnsureStream(ctx, admin.StreamSpec{Name: "sales"}); err != nil {
 		return err
 	}
 	_, err := logs.EnsureCache(ctx, admin.CacheSpec{Name: "locks"})

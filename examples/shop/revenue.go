@@ -62,7 +62,8 @@ func (s *shop) sumSales(ctx context.Context, fence client.LockFence) error {
 	return nil
 }
 
-// addSales commits a batch together with the position after it, so each sale counts once.
+// addSales commits a batch together with the position after it, so each record counts once. After an outage
+// beyond the dedup window, the outbox can store a sale twice, so an order that is already summed is skipped.
 func (s *shop) addSales(ctx context.Context, batch []client.Record, position string, fence client.LockFence) error {
 	return pgx.BeginFunc(ctx, s.db, func(tx pgx.Tx) error {
 		moved, err := tx.Exec(ctx, `UPDATE revenue_state SET position = $1 WHERE fence = $2`, position, fence.String())
@@ -78,8 +79,9 @@ func (s *shop) addSales(ctx context.Context, batch []client.Record, position str
 			if err := json.Unmarshal(rec.Value, &o); err != nil {
 				return fmt.Errorf("decode sale %d/%d: %w", rec.Shard, rec.Offset, err)
 			}
-			sums.Queue(`INSERT INTO revenue VALUES ($1, $2)
-				ON CONFLICT (customer) DO UPDATE SET cents = revenue.cents + excluded.cents`, o.Customer, o.Cents)
+			sums.Queue(`WITH added AS (INSERT INTO revenue_orders VALUES ($1) ON CONFLICT DO NOTHING RETURNING id)
+				INSERT INTO revenue SELECT $2::text, $3::bigint FROM added
+				ON CONFLICT (customer) DO UPDATE SET cents = revenue.cents + excluded.cents`, o.ID, o.Customer, o.Cents)
 		}
 		return tx.SendBatch(ctx, &sums).Close()
 	})
@@ -88,7 +90,7 @@ func (s *shop) addSales(ctx context.Context, batch []client.Record, position str
 // rebuildRevenue empties the read model, and makes the running instances sum all sales again.
 func (s *shop) rebuildRevenue(ctx context.Context) error {
 	// This is one transaction. The update waits for the holder's batch, and fences off its later ones.
-	if _, err := s.db.Exec(ctx, `UPDATE revenue_state SET position = '', fence = ''; DELETE FROM revenue`); err != nil {
+	if _, err := s.db.Exec(ctx, `UPDATE revenue_state SET position = '', fence = ''; DELETE FROM revenue; DELETE FROM revenue_orders`); err != nil {
 		return err
 	}
 	// The holder would otherwise notice only at the next sale.

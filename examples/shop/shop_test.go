@@ -112,6 +112,16 @@ func TestFormerHolderCannotAddSales(t *testing.T) {
 	awaitRevenue(t, s, "5")
 }
 
+func TestRepeatedSaleIsSummedOnce(t *testing.T) {
+	s, _ := newShop(t)
+	for _, o := range []order{{"1", "ada", 100}, {"1", "ada", 100}, {"2", "ada", 20}} {
+		_, err := s.margay.StreamOf[order]("sales").Publish(t.Context(), o.Customer, o)
+		must(t, err)
+	}
+	start(t, s)
+	awaitRevenue(t, s, "120")
+}
+
 func TestTraceContinuesThroughTheOutbox(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans)))

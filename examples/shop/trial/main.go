@@ -48,7 +48,7 @@ func run(command, address string) error {
 	defer db.Close(ctx) //nolint:errcheck // the program is ending
 	switch command {
 	case "reset": // a sweep resets only Margay
-		_, err := db.Exec(ctx, `DELETE FROM orders; DELETE FROM margay_outbox; DELETE FROM revenue;
+		_, err := db.Exec(ctx, `DELETE FROM orders; DELETE FROM margay_outbox; DELETE FROM revenue; DELETE FROM revenue_orders;
 			UPDATE revenue_state SET position = '', fence = ''`)
 		return err
 	case "order":
