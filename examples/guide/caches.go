@@ -73,9 +73,6 @@ func mirrored(ctx context.Context, c *client.Client) error {
 	if e, ok := flags.Get("checkout/new"); ok && string(e.Value) == "on" {
 		fmt.Println("the new checkout, as of version", e.Version)
 	}
-	for e := range flags.Range("checkout/") {
-		fmt.Printf("%s is %s\n", e.Key, e.Value)
-	}
 	return nil
 }
 

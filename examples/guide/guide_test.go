@@ -247,12 +247,6 @@ func TestPublishing(t *testing.T) {
 	if err := together(ctx, p, "order-42", [][]byte{[]byte("a"), []byte("b"), []byte("c"), []byte("d")}); err != nil {
 		t.Fatal(err)
 	}
-	if err := compareAndSet(ctx, p); err != nil {
-		t.Fatal(err)
-	}
-	if err := compareAndSet(ctx, p); !errors.Is(err, client.ErrConflict) {
-		t.Errorf("creating an existing account = %v, want a conflict", err)
-	}
 	for range 2 {
 		if err := once(ctx, p); err != nil {
 			t.Fatal(err)
@@ -264,7 +258,7 @@ func TestPublishing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for stream, want := range map[string]int{"orders": 8, "readings": 4} {
+	for stream, want := range map[string]int{"orders": 6, "readings": 4} {
 		s, err := c.Subscribe(ctx, stream, client.FromEarliest(), client.UntilMark())
 		if err != nil {
 			t.Fatal(err)

@@ -32,20 +32,6 @@ func together(ctx context.Context, p *client.Publisher, order string, lines [][]
 	return nil
 }
 
-func compareAndSet(ctx context.Context, p *client.Publisher) error {
-	rec := client.Record{Key: []byte("account/7"), Value: []byte("10")}
-	ack, err := p.Publish(ctx, rec, client.IfAbsent())
-	if err != nil {
-		return err
-	}
-	rec.Value = []byte("11")
-	_, err = p.Publish(ctx, rec, client.IfVersion(ack.Version()))
-	if version, _, ok := client.CurrentVersion(err); ok {
-		return fmt.Errorf("conflict: account/7 has version %d", version)
-	}
-	return err
-}
-
 func once(ctx context.Context, p *client.Publisher) error {
 	rec := client.Record{Key: []byte("order-42"), Value: []byte("paid"), DedupID: "payment/8c1f"}
 	ack, err := p.Publish(ctx, rec)

@@ -36,7 +36,6 @@ func TestShopPassesASweep(t *testing.T) {
 			serve := func(address string) string { return shop + " -lock-ttl 2s -listen " + address + " serve" }
 			cmd := exec.CommandContext(t.Context(), os.Getenv("MARGAY_TEST_BINARY"),
 				"cluster", "sweep", "-o", "json", "--dir", t.TempDir(), "--minutes", "0", "--operations", operations,
-				"--max-outage", "30m", // the shop is exact only within the dedup window of its sales, which is an hour
 				"--setup", shop+" setup && "+trial+" reset", "--check", trial+" check",
 				"--app", serve(listen[0]), "--app", serve(listen[1]), "--", trial, "-shop", listen[0], "order")
 			cmd.Env = append(os.Environ(), "DATABASE_URL="+postgrestest.Schema(t, database))
