@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -30,12 +31,14 @@ type fleet struct {
 }
 
 func (f *fleet) close() {
+	var cuts sync.WaitGroup
 	for _, d := range f.devices {
-		d.switchOff()
+		cuts.Go(d.switchOff)
 	}
 	for _, b := range f.billers {
-		b.switchOff()
+		cuts.Go(b.switchOff)
 	}
+	cuts.Wait()
 	f.site.close()
 	f.client.Close()
 }
@@ -135,8 +138,11 @@ func (f *fleet) killBrokers(ctx context.Context) error {
 			break
 		}
 		log := []string{telemetry, commands, registry}[i%3]
-		f.billers[i%len(f.billers)].switchOff()
-		if err := f.killLeader(ctx, log, min(period/4, 15*time.Second)); err != nil {
+		var cut sync.WaitGroup
+		cut.Go(f.billers[i%len(f.billers)].switchOff) // it waits for the instance, which takes seconds to stop
+		err := f.killLeader(ctx, log, min(period/4, 15*time.Second))
+		cut.Wait()
+		if err != nil {
 			return err
 		}
 		f.startBillers()
