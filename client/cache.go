@@ -348,14 +348,7 @@ func sumLost(key []byte) *Error {
 // cache has a default TTL, each increment restarts the lifetime. Otherwise, and with [NoTTL], an existing
 // key keeps its expiry time, and a new key never expires.
 func (k *Cache) Add(ctx context.Context, key string, delta int64, opts ...AddOption) (sum int64, version uint64, err error) {
-	var o putOptions
-	for _, opt := range opts {
-		opt.applyAdd(&o)
-	}
-	o.derive = wire.OpAdd
-	if o.lives == livesInitial {
-		o.derive = wire.OpAddInitialTTL
-	}
+	o := applyAddOptions(opts)
 	ack, sum, err := k.derive(ctx, &Record{Key: []byte(key), Value: strconv.AppendInt(nil, delta, 10), options: o.recordOptions}, &o)
 	switch {
 	case errors.Is(err, errNoSum):
