@@ -170,6 +170,23 @@ groups:
         annotations:
           summary: "Subscription {{ $labels.cursor }} of {{ $labels.log }} is {{ $value | humanize }} records behind"
           runbook_url: docs/guide/runbook.md#a-subscription-is-lagging
+      - alert: MargayProcessorBlocked
+        expr: sum by (job, log, processor) (margay_processor_blocked_shards) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Processor {{ $labels.processor }} of {{ $labels.log }} is blocked in {{ $value }} of its input's shards"
+          runbook_url: docs/guide/runbook.md#a-processor-is-blocked
+      - alert: MargayProcessorWithoutMembers
+        # The members are counted in the state, and the lag in the input. Only the name links them.
+        expr: >-
+          sum by (job, log, processor) (margay_processor_members) == 0 and on (job, processor)
+          label_replace(margay_cursor_lag_records{cursor=~"margay-processor[.].+"} > 0, "processor", "$1", "cursor", "margay-processor[.](.+)")
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Processor {{ $labels.processor }} of {{ $labels.log }} has records to process, and no running member"
+          runbook_url: docs/guide/runbook.md#a-processor-has-no-members
       - alert: MargayKafkaGroupLagging
         # Records in shards without a commit count too, or a consumer that fails on its first record
         # would go unnoticed. Each control plane reports every group. vector(0) is explained above.

@@ -269,3 +269,39 @@ tests:
             exp_annotations:
               summary: b1 uses 101% of storage.key_memory, and refuses new keys beyond it
               runbook_url: docs/guide/runbook.md#memory-is-full
+
+  - name: a processor that is blocked in two shards, whose keys two brokers hold
+    interval: 1m
+    input_series:
+      - { series: 'margay_processor_blocked_shards{job="margay",instance="b1",log="t/n/vehicles",processor="billing"}', values: 1x60 }
+      - { series: 'margay_processor_blocked_shards{job="margay",instance="b2",log="t/n/vehicles",processor="billing"}', values: 1x60 }
+      - { series: 'margay_processor_blocked_shards{job="margay",instance="b1",log="t/n/depots",processor="brief"}', values: 0x3 1x2 0x55 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: MargayProcessorBlocked
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, log: t/n/vehicles, processor: billing }
+            exp_annotations:
+              summary: Processor billing of t/n/vehicles is blocked in 2 of its input's shards
+              runbook_url: docs/guide/runbook.md#a-processor-is-blocked
+
+  - name: processors that are stopped with work, stopped without work, and running
+    interval: 1m
+    input_series:
+      - { series: 'margay_processor_members{job="margay",instance="b1",log="t/n/vehicles",processor="billing"}', values: 0x60 }
+      - { series: 'margay_cursor_lag_records{job="margay",instance="b2",log="t/n/trips",cursor="margay-processor.billing"}', values: 3x60 }
+      - { series: 'margay_processor_members{job="margay",instance="b1",log="t/n/depots",processor="idle"}', values: 0x60 }
+      - { series: 'margay_cursor_lag_records{job="margay",instance="b2",log="t/n/trips",cursor="margay-processor.idle"}', values: 0x60 }
+      - { series: 'margay_processor_members{job="margay",instance="b1",log="t/n/drivers",processor="running"}', values: 0x60 }
+      - { series: 'margay_processor_members{job="margay",instance="b2",log="t/n/drivers",processor="running"}', values: 1x60 }
+      - { series: 'margay_cursor_lag_records{job="margay",instance="b2",log="t/n/trips",cursor="margay-processor.running"}', values: 9x60 }
+      - { series: 'margay_processor_members{job="margay",instance="b1"}', values: 0x60 }
+      - { series: 'margay_cursor_lag_records{job="margay",instance="b2",log="t/n/trips",cursor="reports"}', values: 9x60 }
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: MargayProcessorWithoutMembers
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, log: t/n/vehicles, processor: billing }
+            exp_annotations:
+              summary: Processor billing of t/n/vehicles has records to process, and no running member
+              runbook_url: docs/guide/runbook.md#a-processor-has-no-members

@@ -87,6 +87,15 @@ type ShardUsage struct {
 	Sparse bool `json:"sparse,omitempty"`
 	// Progress is set if Consumers has [ConsumerUsage.Done] and the fields after it.
 	Progress bool `json:"progress,omitempty"`
+	// Processor is nil unless the shard has reserved keys of a processor.
+	Processor *ProcessorUsage `json:"processor,omitempty"`
+}
+
+// ProcessorUsage is what the names of the reserved keys in one shard of a cache show.
+type ProcessorUsage struct {
+	Name    string   `json:"name"`
+	Members int      `json:"members,omitempty"`
+	Blocked []uint32 `json:"blocked,omitempty"` // blocked shards of the input
 }
 
 // Records estimates the shard's records. Compaction keeps some below the earliest offset.

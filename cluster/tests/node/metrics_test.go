@@ -76,10 +76,10 @@ func scrape(t *testing.T, n *margaytest.Node) []*family {
 
 // bounded lists the allowed labels. Each has a few values that are known in advance. There is no
 // label for a shard, subject or address, because users control their number. The names of
-// logs, groups, cursors and quotas are limited to a thousand, and a node without any reports an empty name.
+// logs, groups, cursors, processors and quotas are limited to a thousand, and a node without any reports an empty name.
 var bounded = map[string]int{
 	"result": 5, "code": 64, "reason": 8, "cause": 8, "state": 8, "limit": 4, "transport": 3, "le": 24, "version": 1, "quantile": 8, "kind": 4, "quota": 6,
-	"op": 6, "log": 1, "kafka_name": 1, "group": 1, "cursor": 1, "scope": 1,
+	"op": 6, "log": 1, "kafka_name": 1, "group": 1, "cursor": 1, "processor": 1, "scope": 1,
 }
 
 // Names follow Prometheus conventions: counters end in _total, sizes and times are in bytes and
@@ -152,6 +152,7 @@ var chapters = []struct {
 	{"Publishing", "publishes publish inflight inbox errors dedup erasures"},
 	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursor cursors last history"},
 	{"Queues", "consumers consume settle group groups queue schedule"},
+	{"Processors", "processor"},
 	{"Logs and disk", "append flush journal log reclaimed repaired disk open sealed state scrub"},
 	{"Tiering", "tier"},
 	{"Keys", "key keys carried cache watch watches"},
@@ -175,7 +176,7 @@ broker gives up to 1000 logs, groups or cursors their own series. The rest share
 | Metrics | Have their own series |
 | --- | --- |
 | Groups | Gauges: the first, ordered by log and group name. Counters: the first seen, until they are deleted, or for an hour after the broker last led one of their shards |
-| Sizes of logs, figures of queues, and lag of cursors | The largest |
+| Sizes of logs, figures of queues and processors, and lag of cursors | The largest |
 | Use of quotas | The largest; the rest are omitted |
 | Traffic of logs | The first to have had traffic, until they are deleted |
 `
@@ -218,7 +219,7 @@ func (f *family) labelText() string {
 		case "le":
 		case "version":
 			out = append(out, "`version`")
-		case "log", "group", "cursor":
+		case "log", "group", "cursor", "processor":
 			out = append(out, "`"+l+"`: its name")
 		case "scope":
 			return "`quota`: the limit; `scope`: its tenant or log"

@@ -64,7 +64,7 @@ func (n *Node) Status() control.Status {
 	whole := func(name string) int64 { return int64(m[name]) }
 	keyMemory := keyMemoryWarnings(n.ID.Node, whole("margay_key_index_bytes"), whole("margay_key_index_limit_bytes"))
 	dedupIDs := dedupWarnings(n.ID.Node, whole("margay_dedup_crowded_shards"))
-	s.Warnings = slices.Concat(keyMemory, dedupIDs, n.Audit.Warnings(), n.transactionWarnings())
+	s.Warnings = slices.Concat(keyMemory, dedupIDs, n.Audit.Warnings(), n.transactionWarnings(), processorWarnings(n.Broker.BlockedProcessors()))
 	s.Warnings = s.Warnings[:min(len(s.Warnings), maxUnwell)]
 	s.Checks = append(s.Checks, n.retentionCheck()...)
 	n.Tier.AddStatus(&s, maxUnwell)

@@ -5,6 +5,7 @@ package status
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -42,6 +43,16 @@ func dedupWarnings(node string, crowded int64) []control.StatusWarning {
 	reason := fmt.Sprintf("%s is about to refuse new dedup ids in %d of its shards, which its log names: "+
 		"raise their max_dedup_ids, or shorten their dedup_window", node, crowded)
 	return []control.StatusWarning{{Name: "dedup_ids", Reason: reason}}
+}
+
+// processorWarnings reports the blocked processors, given by the full names of their caches. The text names
+// neither the node nor the shards, so that a cluster's status has one warning for each processor.
+func processorWarnings(blocked map[string]string) (warnings []control.StatusWarning) {
+	for _, cache := range slices.Sorted(maps.Keys(blocked)) {
+		reason := fmt.Sprintf("processor %s of %s is blocked; `margay processor info %[2]s` shows the record and the reason", blocked[cache], cache)
+		warnings = append(warnings, control.StatusWarning{Name: control.WarningProcessorBlocked, Log: cache, Reason: reason})
+	}
+	return warnings
 }
 
 // transactionGrace is how long a transaction may hold back retention before the status reports it. Every

@@ -32,6 +32,7 @@ type Collector struct {
 	bytes, disk, records, keys, lag *prometheus.Desc
 	counters                        [4]*prometheus.Desc // in the order of quota.Traffic
 	queueGauges                     []queueGauge
+	processorGauges                 []processorGauge
 
 	mu      sync.Mutex
 	latest  map[host.Ref]brokerapi.ShardUsage // stands in for a shard that is too busy to respond
@@ -44,7 +45,7 @@ func NewCollector(m *Meter, table *router.Table, access func() *brokerapi.Access
 		return prometheus.NewDesc(name, help, append([]string{"log"}, labels...), nil)
 	}
 	return &Collector{
-		meter: m, table: table, access: access, queueGauges: newQueueGauges(),
+		meter: m, table: table, access: access, queueGauges: newQueueGauges(), processorGauges: newProcessorGauges(),
 		quotas: prometheus.NewDesc("margay_quota_used_ratio",
 			"This broker's use of a limit, as a fraction of it. The sum over all brokers is the cluster's.", []string{"scope", "quota"}, nil),
 		names:   desc("margay_log_kafka_name_info", "1 for each log in margay_log_bytes whose Kafka topic has another name.", "kafka_name"),
@@ -70,6 +71,9 @@ func (c *Collector) Describe(to chan<- *prometheus.Desc) {
 	for _, q := range c.queueGauges {
 		to <- q.desc
 	}
+	for _, g := range c.processorGauges {
+		to <- g.desc
+	}
 }
 
 // Collect implements prometheus.Collector.
@@ -78,6 +82,7 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	bytes, disk, records, keys, lag := gauge{}, gauge{}, gauge{}, gauge{}, gauge{}
 	used := quotaUse{access: c.access(), ratios: gauge{}}
 	queues := map[string][]*brokerapi.ShardUsage{}
+	processors := map[string][]*brokerapi.ProcessorUsage{}
 	for ref, u := range c.shards() {
 		l, ok := table.ByID(router.LogID(ref.Log))
 		if !ok {
@@ -86,6 +91,9 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 		used.addShard(l.Name, &u)
 		if info, ok := l.Info.(*control.Log); ok && info.Keep == control.KeepUnsettled {
 			queues[l.Name] = append(queues[l.Name], &u)
+		}
+		if u.Processor != nil {
+			processors[l.Name] = append(processors[l.Name], u.Processor)
 		}
 		bytes[series{l.Name}] += float64(u.Bytes)
 		records[series{l.Name}] += float64(u.Records())
@@ -110,6 +118,9 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	}
 	for _, q := range c.queueGauges {
 		q.collect(to, queues)
+	}
+	for _, g := range c.processorGauges {
+		g.collect(to, processors)
 	}
 	c.collectNames(to, table, bytes)
 	for s, n := range lag.largest(namedSeries) {

@@ -47,6 +47,9 @@ func (m *Meter) Measure(ctx context.Context, order brokerapi.MeasureOrder) *brok
 		traffic = m.Quotas.TrafficOf(names)
 	}
 	truncate(out.Shards, maxReported)
+	for i := range out.Shards {
+		nameProcessors(out.Shards[i].Consumers)
+	}
 	for log, t := range traffic {
 		if t.Rates != [4]float64{} {
 			out.Rates[log] = t.Rates
@@ -72,7 +75,7 @@ func (m *Meter) measure(ctx context.Context, shards []*host.Shard) []brokerapi.S
 			}
 			for i := range u.Consumers {
 				if c := &u.Consumers[i]; c.Kind == control.ConsumerSubscription {
-					c.Active = m.Held(s.Ref, c.Name)
+					c.Active = c.Active || m.Held(s.Ref, c.Name)
 				}
 			}
 			mu.Lock()

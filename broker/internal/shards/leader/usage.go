@@ -31,6 +31,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	if s.cfg.KeepNewest && v.Keys != nil {
 		u.Keys = new(int64(v.Keys.Len()))
 	}
+	u.Processor = s.Processor()
 	var err error
 	if u.LiveBytes, err = s.LiveBytes(ctx); err != nil {
 		return u, err
@@ -43,7 +44,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	}
 	err = s.Ask(ctx, func(c *shard.Core) {
 		c.CountAt(s.Now(), func() {
-			u.Consumers = consumersOf(c, holes)
+			u.Consumers = consumersOf(c, holes, s.Now())
 			u.Progress = true
 			if s.cfg.KeepUnsettled {
 				addQueueFigures(&u, c)
@@ -69,10 +70,12 @@ func addQueueFigures(u *brokerapi.ShardUsage, c *shard.Core) {
 	}
 }
 
-func consumersOf(c *shard.Core, holes *wire.Holes) (all []brokerapi.ConsumerUsage) {
+func consumersOf(c *shard.Core, holes *wire.Holes, now int64) (all []brokerapi.ConsumerUsage) {
 	v := c.View()
 	for _, x := range c.Cursors() {
-		all = append(all, subscriptionUsage(x, v, holes))
+		u := subscriptionUsage(x, v, holes)
+		u.Active = hasRunningProcessor(x, now)
+		all = append(all, u)
 	}
 	for _, g := range c.GroupInfos() {
 		u := brokerapi.ConsumerUsage{
