@@ -33,6 +33,8 @@ type crowdedNode struct {
 	extra   map[string]int64 // further bytes of some logs, and the lag of their consumers
 	closed  string           // a log whose shard is not open
 	verdict string
+
+	processors map[string]*brokerapi.ProcessorUsage // by the full name of their cache
 }
 
 // newCrowdedNode creates five queues, the given number of streams, and the further logs, by their full names.
@@ -70,6 +72,9 @@ func newCrowdedNode(tb testing.TB, streams int, further ...string) *crowdedNode 
 			if strings.Contains(name, "queue") {
 				l.Preset = control.PresetQueue
 			}
+			if strings.Contains(name, "cache") {
+				l.Preset = control.PresetCache
+			}
 			l.SetDefaults()
 			tx.PutLog(store.Log{Log: l})
 			tx.Assign(brokerapi.Assignment{Log: l.ID, Leader: "n1"})
@@ -93,7 +98,9 @@ func (n *crowdedNode) measure(_ context.Context, order brokerapi.MeasureOrder) *
 	for _, l := range order.Logs {
 		extra := n.extra[l.Name]
 		readers := []brokerapi.ConsumerUsage{{Name: "g", Kind: control.ConsumerGroup, Lag: extra}}
-		m.Shards = append(m.Shards, brokerapi.ShardUsage{Shard: control.ShardRef{Log: l.ID}, Bytes: n.bytes + extra, Consumers: readers})
+		m.Shards = append(m.Shards, brokerapi.ShardUsage{
+			Shard: control.ShardRef{Log: l.ID}, Bytes: n.bytes + extra, Consumers: readers, Processor: n.processors[l.Name],
+		})
 	}
 	n.examined += len(m.Shards)
 	return m

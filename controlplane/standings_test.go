@@ -15,6 +15,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/history"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -135,6 +136,37 @@ func TestPagesByNameListEachConsumerOnceWhileOthersAreDeleted(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestProcessorsAmongManyCachesAreFoundWithoutWakingTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		caches := []string{"other/prod/cache"}
+		for i := range catalog.ManyLogs + 1 {
+			caches = append(caches, fmt.Sprintf("acme/prod/cache%04d", i))
+		}
+		n := newCrowdedNode(t, 1, caches...)
+		n.processors = map[string]*brokerapi.ProcessorUsage{
+			"acme/prod/cache0007": {Name: "billing", Members: 2},
+			"other/prod/cache":    {Name: "foreign"},
+			"acme/prod/s00000":    {Name: "in-a-stream"},
+		}
+		sample(n)
+		n.processors["acme/prod/cache0007"].Blocked = []uint32{10, 2}
+		n.processors["acme/prod/cache0900"] = &brokerapi.ProcessorUsage{Name: "new"}
+		list := func(query string) (found string) {
+			for _, p := range pageAt[control.ProcessorPage](n, n.tokenWith("acme/*/*"), "/v1/processors?"+query).Items {
+				found += fmt.Sprintf("%s %d %v; ", p.Name, p.Members, p.Blocked)
+			}
+			return found
+		}
+		n.examined = 0
+		if got, want := list("limit=25"), "billing 2 [2 10]; "; got != want || n.examined > 2 { // its health and its usage
+			t.Errorf("a short page has %q after examining %d shards, want %q", got, n.examined, want)
+		}
+		if got, want := list("limit=1000"), "billing 2 [2 10]; new 0 []; "; got != want {
+			t.Errorf("a long page has %q, want %q", got, want)
+		}
+	})
 }
 
 func TestSampledPageShowsPresentFigures(t *testing.T) {

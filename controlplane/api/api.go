@@ -92,6 +92,8 @@ type API struct {
 	rankedShards    rankings[control.ShardDocument, struct{}]
 	rankedConsumers rankings[control.ConsumerLag, consumerSummary]
 
+	rankedProcessors rankings[control.ProcessorSummary, []string] // the summary names the incomplete caches
+
 	refusals  *limiter        // limits the refusals that were confirmed with the database
 	refreshes *pacedRefreshes // for the addresses that refusals limits
 }

@@ -71,14 +71,15 @@ const (
 // dataRoutes serves the operations that need the brokers.
 type dataRoutes struct {
 	*API
-	permits chan struct{}
+	permits      chan struct{}
+	stallTimeout time.Duration // time that a request may pass without progress
 }
 
 func (a *API) registerDataPlane() {
 	if a.cfg.DataPlane == nil || a.cfg.Cluster == nil {
 		return
 	}
-	d := dataRoutes{a, make(chan struct{}, maxBrokerRequests)}
+	d := dataRoutes{a, make(chan struct{}, maxBrokerRequests), brokerTimeout}
 	a.data = d
 	d.registerGroups()
 	d.registerDeadLetters()
@@ -86,6 +87,7 @@ func (a *API) registerDataPlane() {
 	d.registerConnections()
 	d.registerSchedules()
 	d.registerCompaction()
+	d.registerProcessors()
 	a.kafka = kafkaRoutes{d}
 	a.kafka.register()
 	a.kafka.registerTransactions()
@@ -101,7 +103,7 @@ func (d dataRoutes) withBrokers(ctx context.Context, grant token.Grant, f func(c
 func (d dataRoutes) withGrants(ctx context.Context, grants []token.Grant, f func(context.Context, Brokers) error) error {
 	ctx, cancel := context.WithTimeout(ctx, maxBrokerTime)
 	defer cancel()
-	ctx, stop := wait.WithStallTimeout(ctx, brokerTimeout)
+	ctx, stop := wait.WithStallTimeout(ctx, d.stallTimeout)
 	defer stop()
 	select {
 	case d.permits <- struct{}{}:

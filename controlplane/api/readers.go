@@ -36,6 +36,11 @@ type cursorInput struct {
 	Cursor string `path:"cursor" doc:"Name of the durable subscription" example:"reports"`
 }
 
+// deletedCursorOutput is a response without a body. Its header is [control.WarningHeader].
+type deletedCursorOutput struct {
+	Warning string `header:"Margay-Warning" doc:"Present if the cursor was a processor's, whose position has not changed"`
+}
+
 func (d dataRoutes) registerGroups() {
 	op := logOperation("groups", token.Consume, token.Manage)
 	registerOnLog(d, op("list-groups", http.MethodGet, "", "List the consumer groups with their backlogs"),
@@ -117,12 +122,16 @@ func (d dataRoutes) registerCursors() {
 			return items(all), err
 		})
 	registerOnLog(d, op("delete-cursor", http.MethodDelete, "/{cursor}", "Delete a durable subscription and end its reader"),
-		func(ctx context.Context, l openLog, in *cursorInput) (*struct{}, error) {
+		func(ctx context.Context, l openLog, in *cursorInput) (*deletedCursorOutput, error) {
 			// The brokers get the control plane's token, so their own check of the caller does not apply.
 			if claims := claimsOf(ctx); claims.Name != in.Cursor && !claims.Allows(token.Manage, l.name) {
 				return nil, code.New(code.PermissionDenied, "deleting a cursor needs the grant manage, unless it is named like the caller's key")
 			}
-			return nil, l.client.DeleteCursor(ctx, l.name, in.Cursor)
+			var out deletedCursorOutput
+			if strings.HasPrefix(in.Cursor, control.ProcessorCursorPrefix) {
+				out.Warning = "this cursor was only a copy of a processor's position: the processor has not moved, and writes it again while it runs"
+			}
+			return &out, l.client.DeleteCursor(ctx, l.name, in.Cursor)
 		})
 }
 

@@ -27,6 +27,8 @@ type standings struct {
 	totals     *control.ConsumerTotals
 	incomplete []string                // logs that may have further consumers, in order
 	unwell     []control.ShardDocument // shards that are not online, the worst first
+
+	processorStates []string // caches that have a processor, in order
 }
 
 // newStandings sorts a survey, whose sample must be in the history already. It returns nil for nil.
@@ -36,7 +38,7 @@ func (a *API) newStandings(survey *catalog.Survey, sample *history.Sample) *stan
 	}
 	s := &standings{
 		logs: map[string][]string{}, consumers: map[string][]*control.ConsumerLag{},
-		incomplete: survey.Incomplete, unwell: survey.Unwell,
+		incomplete: survey.Incomplete, unwell: survey.Unwell, processorStates: survey.ProcessorStates,
 	}
 	for _, figure := range []string{"bytes", "records", "keys", "depth", "rate", "unmatched", "dropped"} {
 		s.logs[figure] = largestFirst(survey.Logs, figure)

@@ -29,7 +29,7 @@ type findConsumersInput struct {
 	PrefixInput
 	Search string `query:"search" maxLength:"400" doc:"Text that the consumer's name or the log's full name must contain, in any case"`
 	Log    string `query:"log" maxLength:"400" doc:"The log's exact full name"`
-	Kind   string `query:"kind" enum:"group,subscription,kafka" doc:"Return only consumers of this kind"`
+	Kind   string `query:"kind" enum:"group,subscription,kafka,processor" doc:"Return only consumers of this kind"`
 	Sort   string `query:"sort" enum:"lag,name,dead,stuck" default:"lag" doc:"By lag or dead letters, largest first; by log and name; or the stuck first, latest first"`
 	Name   string `query:"name" maxLength:"1000" doc:"The consumer's exact name"`
 
@@ -40,11 +40,12 @@ func (a *API) registerUsage() {
 	m := a.cfg.Cluster
 	serve(a, route{
 		id: "find-consumers", method: http.MethodGet, path: "/v1/consumers", tag: "usage", needs: anyToken(),
-		summary: "Measure the lag of groups and durable subscriptions. " +
-			"Groups need the consume or manage grant on their log, and subscriptions subscribe or manage.",
+		summary: "Measure the lag of groups, durable subscriptions and processors. " +
+			"Groups need the consume or manage grant on their log, and the others subscribe or manage.",
 	}, func(ctx context.Context, in *findConsumersInput) (*payload[control.ConsumerPage], error) {
 		return respond(a.findConsumers(ctx, in))
 	})
+	a.registerProcessorList()
 	if a.cfg.Tenancy == nil {
 		return
 	}
@@ -111,6 +112,7 @@ func newConsumerSummary(incomplete []string, totals *control.ConsumerTotals) con
 
 func (a *API) findConsumers(ctx context.Context, in *findConsumersInput) (control.ConsumerPage, error) {
 	page, summary, err := a.pageOfConsumers(ctx, in)
+	a.markBlocked(ctx, page.Items, in.PageInput)
 	for i := range page.Items {
 		c := &page.Items[i]
 		c.KafkaName = a.kafkaNameOf(c.Log)

@@ -101,4 +101,6 @@ type Survey struct {
 	Consumers  []control.ConsumerLag
 	Incomplete []string                // logs that may have further consumers, in order
 	Unwell     []control.ShardDocument // shards that are not online, the worst first
+
+	ProcessorStates []string // caches that have a processor, in order; never nil
 }

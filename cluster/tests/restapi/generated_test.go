@@ -229,6 +229,11 @@ func (d *driver) driveReaders() {
 		200 get-key-placement default default keyed
 		201 create-cache default default {"name":"erased"}
 		200 compact-log default default erased {}
+		200 find-processors
+		404 get-processor default default erased
+		404 resume-processor default default erased {"accept_loss":true,"blocks":[{"shard":0,"offset":0}]}
+		404 reset-processor default default erased
+		404 delete-processor default default erased
 		200 find-kafka-transactions
 		200 list-kafka-transactions default default
 		404 abort-kafka-transaction default default {"id":"t"}

@@ -75,6 +75,9 @@ const (
 		discard-dead-letters HOME q g {"all":true}
 		delete-group HOME q g
 		delete-cursor HOME s reports
+		resume-processor HOME c {"accept_loss":true,"blocks":[{"shard":0,"offset":0}]}
+		reset-processor HOME c
+		delete-processor HOME c
 		publish-records HOME s {}
 		trim-records HOME s ?before=latest
 		push-messages HOME q {}

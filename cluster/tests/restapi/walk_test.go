@@ -60,6 +60,9 @@ func (s *site) walkRoutes() {
 		if id == "find-kafka-transactions" { // open to any token; the Kafka tests check what each one sees
 			continue
 		}
+		if id == "find-processors" { // open to any token; the tests of processors check what each one sees
+			continue
+		}
 		if id == "get-caller" || id == "find-logs" || id == "find-consumers" { // open to any token
 			own, other := call("", owner), call("", neighbor)
 			if !strings.Contains(own.body, "present") || other.status != http.StatusOK || strings.Contains(other.body, "present") {

@@ -79,6 +79,15 @@ func (c *Coordinator) ReadOnly(ctx context.Context) (control.ReadOnlyStatus, err
 	return c.cachedReadOnly(), nil
 }
 
+// CheckWritable returns the mode's refusal if this instance knows that the mode is on. It does not wait for
+// the database.
+func (c *Coordinator) CheckWritable() error {
+	if status := c.cachedReadOnly(); status.Enabled {
+		return status.Refusal()
+	}
+	return nil
+}
+
 func (c *Coordinator) cachedReadOnly() (status control.ReadOnlyStatus) {
 	c.store.Cached(func(st *store.State) { status.Enabled = st.ReadOnly().Version != 0 })
 	if !status.Enabled { // spares a single node the listing of its disk

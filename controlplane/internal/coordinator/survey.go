@@ -39,6 +39,11 @@ func (s *measuredCluster) survey(all []brokerapi.OrderedLog) *catalog.Survey {
 	}
 	sortByState(out.Unwell)
 	out.Consumers, out.Incomplete = s.allConsumers(userLogs)
+	processors, _ := s.processors(userLogs)
+	out.ProcessorStates = make([]string, len(processors))
+	for i := range processors {
+		out.ProcessorStates[i] = processors[i].State
+	}
 	return out
 }
 
