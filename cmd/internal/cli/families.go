@@ -18,6 +18,7 @@ import (
 	"margay.dev/cmd/internal/cli/manifests"
 	"margay.dev/cmd/internal/cli/operate"
 	"margay.dev/cmd/internal/cli/outbox"
+	"margay.dev/cmd/internal/cli/processors"
 	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/queues"
 	"margay.dev/cmd/internal/cli/records"
@@ -51,6 +52,7 @@ func (a *app) addFamilies(root *cobra.Command, first string) {
 		}
 	}
 	root.AddCommand(logs.Commands(base)...)
+	root.AddCommand(processors.Commands(base)...)
 	root.AddCommand(outbox.Commands(base)...)
 	root.AddCommand(schema.Commands(base, opener)...)
 	root.AddCommand(kafka.Commands(base)...)

@@ -23,7 +23,7 @@ const setupGroup = "Set up the command line:"
 // helpGroups arranges the top-level commands by task. Every command that is not hidden needs a group.
 var helpGroups = []struct{ title, commands string }{
 	{"Run Margay:", "demo serve cluster broker controlplane gateway cert config"},
-	{"Publish and subscribe (streams):", "stream pub sub trim schema"},
+	{"Publish and subscribe (streams):", "stream pub sub trim processor schema"},
 	{"Read and write keys (caches):", "cache put get del incr touch watch lock"},
 	{"Distribute work (queues):", "queue push call reply consume work group deadletter schedule outbox"},
 	{"Monitor and repair:", "status top console usage lag probe node shard move event catalog format tier connection kafka-group kafka-transaction kafka-import key-placement backup restore standby read-only log debug"},

@@ -70,6 +70,27 @@ func KafkaLag(g *control.KafkaGroup) string {
 	return fmt.Sprint(g.Lag)
 }
 
+// Blocked describes a processor's blocked shards in one line, or returns "" if there are none. first is the
+// block of the first shard, or nil if that is unknown.
+func Blocked(shards []uint32, first *control.ProcessorBlock) string {
+	const maxReason = 120
+	if len(shards) == 0 {
+		return ""
+	}
+	text := fmt.Sprint("shard ", shards[0])
+	if first != nil {
+		reason := []rune(first.Reason)
+		if len(reason) > maxReason {
+			reason = append(reason[:maxReason], '…')
+		}
+		text += fmt.Sprintf(" at offset %d: %s", first.Offset, string(reason))
+	}
+	if len(shards) > 1 {
+		text += " (and " + Count(len(shards)-1, "more shard") + ")"
+	}
+	return text
+}
+
 // Digits formats a number in decimal.
 func Digits(n uint64) string { return strconv.FormatUint(n, 10) }
 

@@ -124,14 +124,15 @@ func (a *app) tieredUsageRow(l control.LogSummary) []any {
 func (a *app) lagCommand() *cobra.Command {
 	return a.measuring(&cobra.Command{
 		Use:   "lag [LOG]",
-		Short: "Show how far behind groups and durable subscriptions are",
+		Short: "Show how far behind groups, durable subscriptions and processors are",
 		Long: `Show the lag of the consumers of one log, or of all logs, largest first. A subscription's lag is the
 number of retained records after its last commit. A group's is the number of messages that are ready,
 in flight or delayed. If any are delayed, text output adds READY and DELAYED. For single shards, see
 'margay stream cursors' and 'margay group info'.
 
 A consumer is stuck if it has had work for a minute, and has made no progress. Text output then adds
-STUCK, with the reason and the time since when.` + aboutFigures,
+STUCK, with the reason and the time since when. STUCK shows a blocked processor at once, if you may
+read or manage its state; see 'margay processor info'.` + aboutFigures,
 		Example: command.Examples("lag", "--prefix acme/prod/", "orders --output json"),
 	}, a.printLag)
 }
@@ -165,7 +166,7 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 	columns := "LOG CONSUMER KIND LAG DEAD READER STATE"
 	// Raw output keeps its columns, because scripts count them.
 	delays := slices.ContainsFunc(all, func(x control.ConsumerLag) bool { return x.Delayed > 0 || x.DelayedIsLowerBound })
-	stuck := slices.ContainsFunc(all, func(x control.ConsumerLag) bool { return x.Stuck != nil })
+	stuck := slices.ContainsFunc(all, func(x control.ConsumerLag) bool { return x.Stuck != nil || x.Blocked != nil })
 	row := a.lagRow
 	if delays && a.Format() == output.Text {
 		columns += " READY DELAYED"
@@ -173,6 +174,9 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 	}
 	if stuck && a.Format() == output.Text {
 		return terminal.PrintItems(a.Terminal, all, columns+" STUCK", func(x control.ConsumerLag) []any {
+			if b := x.Blocked; b != nil {
+				return append(row(x), "blocked in "+human.Blocked(b.Shards, &b.First))
+			}
 			return append(row(x), describeStuck(x.Stuck))
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ import (
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 func (a *app) streamCursorsCommand() *cobra.Command {
@@ -24,7 +26,8 @@ func (a *app) streamCursorsCommand() *cobra.Command {
 		Short: "List a stream's durable subscriptions and their positions",
 		Long: `List a stream's cursors. For each durable subscription and shard, show the next offset to read, the
 number of unread records, and whether a reader is attached. A cursor that has been unused for 30
-days is deleted only if its shard has no place for a new one.`,
+days is deleted only if its shard has no place for a new one. A cursor margay-processor.NAME is a copy
+of a processor's position; see 'margay processor list'.`,
 		Example: `  margay stream cursors orders
   margay stream cursors shop/orders --output json`,
 		Args:              cobra.ExactArgs(1),
@@ -51,7 +54,27 @@ func (a *app) streamCursorDeleteCommand() *cobra.Command {
 			})
 		},
 	}
-	return a.Irreversible(cmd, func(args []string) string { return "deletes the position of the subscription " + args[1] })
+	return a.Irreversible(cmd, func(args []string) string {
+		if isProcessorCursor(args[1]) {
+			return "deletes " + args[1] + ", which only shows a processor's lag, and does not move the processor"
+		}
+		return "deletes the position of the subscription " + args[1]
+	})
+}
+
+func isProcessorCursor(name string) bool {
+	return strings.HasPrefix(name, control.ProcessorCursorPrefix)
+}
+
+// refuseProcessorCursor fails if a command would move the copy of a processor's position.
+func refuseProcessorCursor(name string) error {
+	if !isProcessorCursor(name) {
+		return nil
+	}
+	return &exit.Error{
+		Err: fmt.Errorf("cursor %s is only a copy of a processor's position, and moving it would not move the processor", name), Code: exit.Usage,
+		Data: "nothing was changed", Do: "to move a processor, see `margay processor resume --help` and `margay processor reset --help`",
+	}
 }
 
 func (a *app) streamCursorSkipLostCommand() *cobra.Command {
@@ -67,6 +90,9 @@ record that still exists is skipped. If a cursor moves, a reader that has the na
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.Conn.CompleteStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := refuseProcessorCursor(args[1]); err != nil {
+				return err
+			}
 			return a.withCursors(cmd.Context(), args[0], func(ctx context.Context, c *client.Client, full string) error {
 				return a.skipLost(ctx, c, full, args[1])
 			})
@@ -162,6 +188,9 @@ func (a *app) skipLost(ctx context.Context, c *client.Client, full, cursor strin
 func (a *app) deleteCursor(ctx context.Context, c *client.Client, full, cursor string) error {
 	if err := c.DeleteCursor(ctx, full, cursor); err != nil {
 		return aboutCursor(err, full, cursor)
+	}
+	if isProcessorCursor(cursor) {
+		a.Warn("the processor has not moved, and writes this cursor again while it runs; see `margay processor reset --help`")
 	}
 	text := fmt.Sprintf("cursor %s of %s was deleted", a.Bold(cursor), full)
 	return a.PrintOutcome(map[string]string{"stream": full, "deleted": cursor}, cursor, text)

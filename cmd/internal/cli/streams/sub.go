@@ -74,6 +74,9 @@ run 'margay stream cursor-skip-lost'.`,
 			if cmd.Flags().Changed("durable") && !control.ValidName(f.durable) {
 				return exit.Misuse("--durable %q: want %s", f.durable, control.NameRule)
 			}
+			if err := refuseProcessorCursor(f.durable); err != nil {
+				return err
+			}
 			return a.sub(cmd.Context(), args[0], &f, cmd.Flags().Changed("shard"))
 		},
 	}
