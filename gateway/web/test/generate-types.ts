@@ -28,6 +28,7 @@ const renamed = {
   LogUsage: "Usage",
   MoveDocument: "Move",
   NodeDocument: "Broker",
+  ProcessorDocument: "Processor",
   ShardDocument: "Shard",
 };
 
@@ -44,6 +45,7 @@ const used = [
   "KafkaGroup",
   "KafkaTransactionPage",
   "ProblemDocument",
+  "ProcessorPage",
   "QuotaUsage",
   "SchedulePage",
   "Scope",

@@ -22,6 +22,7 @@ export type ApiDocument =
   | Usage
   | Move
   | Broker
+  | Processor
   | Shard
   | APIKey
   | Affected
@@ -33,6 +34,7 @@ export type ApiDocument =
   | KafkaGroup
   | KafkaTransactionPage
   | ProblemDocument
+  | ProcessorPage
   | QuotaUsage
   | SchedulePage
   | Scope
@@ -74,6 +76,10 @@ export interface Consumer {
    */
   active: boolean;
   /**
+   * Present if a processor has blocked shards, and the token may read or manage its state
+   */
+  blocked?: ConsumerBlock;
+  /**
    * Dead letters
    */
   dead?: number;
@@ -91,7 +97,7 @@ export interface Consumer {
    * The name of the log's Kafka topic, if it differs
    */
   kafka_name?: string;
-  kind: "group" | "subscription" | "kafka";
+  kind: "group" | "subscription" | "kafka" | "processor";
   /**
    * Unread records; for a group, messages that are ready, in flight or delayed; for a Kafka group, offsets, as in Kafka
    */
@@ -139,6 +145,44 @@ export interface Consumer {
    * When a subscription was last opened or moved
    */
   updated?: string;
+}
+export interface ConsumerBlock {
+  /**
+   * Full name of the cache that holds the processor's state
+   */
+  cache: string;
+  /**
+   * The block of the first of these shards
+   */
+  first: ProcessorBlock;
+  shards: number[];
+}
+export interface ProcessorBlock {
+  /**
+   * Whether an operator has accepted the loss, so that a member passes the block at its next attempt
+   */
+  accepted?: boolean;
+  /**
+   * Such as bad_record, handler_failed or input_gap. The runbook lists them, and later releases may add others
+   */
+  cause: string;
+  /**
+   * What a resume would lose. Absent if a resume cannot pass the block
+   */
+  loss?: string;
+  /**
+   * Offset in the input at which the shard waits
+   */
+  offset: number;
+  /**
+   * The error, as the application reported it
+   */
+  reason: string;
+  /**
+   * How to continue without a loss, if that is possible
+   */
+  remedy?: string;
+  since?: string;
 }
 export interface History {
   /**
@@ -1010,6 +1054,53 @@ export interface Broker {
    */
   voter?: boolean;
 }
+export interface Processor {
+  /**
+   * Full name of the stream that it reads
+   */
+  input: string;
+  /**
+   * Retained records of the input that it has not processed
+   */
+  lag: number;
+  /**
+   * Why the input could not be measured. If present, every lag is 0
+   */
+  lag_unknown?: string;
+  /**
+   * The running instances, in order of name
+   */
+  members: ProcessorMember[];
+  name: string;
+  /**
+   * The shards of the input, in order
+   */
+  shards: ProcessorShard[];
+  /**
+   * Full name of the cache that holds its state
+   */
+  state: string;
+}
+export interface ProcessorMember {
+  name: string;
+  /**
+   * When it joined
+   */
+  since?: string;
+}
+export interface ProcessorShard {
+  blocked?: ProcessorBlock;
+  lag: number;
+  /**
+   * Offset of the next record to process
+   */
+  offset: number;
+  /**
+   * Name of the member that processes the shard
+   */
+  owner?: string;
+  shard: number;
+}
 export interface Shard {
   /**
    * Committed batches that each lagging replica has not confirmed; counted from the election if it has not responded since
@@ -1430,6 +1521,52 @@ export interface KafkaTransactionTopic {
    * The log's name for Kafka clients
    */
   topic: string;
+}
+export interface ProcessorPage {
+  /**
+   * Up to 100 caches whose processors may be missing, because a shard did not report
+   */
+  incomplete: string[];
+  items: ProcessorSummary[];
+  /**
+   * Cursor of the next page
+   */
+  next?: string;
+  /**
+   * Number of results on all pages
+   */
+  total: number;
+}
+export interface ProcessorSummary {
+  /**
+   * The blocked shards of its input
+   */
+  blocked: number[];
+  /**
+   * Why input, lag or first_block is missing
+   */
+  error?: string;
+  /**
+   * The block of the first blocked shard
+   */
+  first_block?: ProcessorBlock;
+  /**
+   * Full name of the stream that it reads
+   */
+  input?: string;
+  /**
+   * Retained records of the input that it has not processed
+   */
+  lag?: number;
+  /**
+   * Number of running instances
+   */
+  members: number;
+  name: string;
+  /**
+   * Full name of the cache that holds its state
+   */
+  state: string;
 }
 export interface QuotaUsage {
   limits: Quota;

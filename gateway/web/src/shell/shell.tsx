@@ -15,6 +15,8 @@ import { ConsumersPage } from "../pages/consumers/consumers";
 import { KafkaGroupPage } from "../pages/consumers/kafka";
 import { LogListPage } from "../pages/logs/list";
 import { LogPage } from "../pages/logs/log";
+import { ProcessorDetails } from "../pages/processors/processor";
+import { ProcessorsPage } from "../pages/processors/processors";
 import { SchedulesPage } from "../pages/queues/all-schedules";
 import { SchemasPage } from "../pages/schemas/schemas";
 import { AccessPage } from "../pages/tenants/access";
@@ -53,6 +55,8 @@ function Page({ path, caller, status }: { path: string[]; caller: Caller; status
   if (section === "connections" && caller.admin) return <ConnectionsPage caller={caller} />;
   if (section === "audit") return <AuditPage caller={caller} />;
   if (section === "schedules") return <SchedulesPage />;
+  if (section === "processors")
+    return rest[0] ? <ProcessorDetails cache={rest.slice(0, 3).join("/")} /> : <ProcessorsPage />;
   if (section === "schemas") return <SchemasPage caller={caller} />;
   if (section === "consumers") {
     const [kind, tenant, namespace] = rest;

@@ -17,6 +17,7 @@ import {
   ScrollText,
   Server,
   Users,
+  Workflow,
 } from "lucide-preact";
 import { useState } from "preact/hooks";
 import { signOut } from "../api/session";
@@ -70,6 +71,7 @@ export function Sidebar({
         {link("schedules", "Schedules", CalendarClock)}
         {link("schemas", "Schemas", Braces)}
         {link("consumers", "Consumers", Users)}
+        {link("processors", "Processors", Workflow)}
         {caller.admin && link("connections", "Connections", Cable)}
         <hr />
         {caller.admin &&

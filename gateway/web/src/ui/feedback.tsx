@@ -44,6 +44,7 @@ const tones = {
     "unavailable",
     "stopped",
     "stuck",
+    "blocked",
     "silent",
     "deleted",
     "lost",

@@ -12,6 +12,7 @@ import { Trend } from "../../ui/figure";
 import { Search, Select } from "../../ui/form";
 import { Card, PageHeader } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
+import { blockText, processorAddress } from "../processors/processors";
 import { DeleteGroup, DeleteSubscription, PauseGroup, SeekGroup } from "./actions";
 import { Delayed, kafkaGroupAddress, Lag } from "./lag";
 import { StuckMark } from "./stuck";
@@ -22,6 +23,7 @@ const kinds: Record<string, string> = {
   group: "Consumer group",
   subscription: "Subscription",
   kafka: "Kafka group",
+  processor: "Processor",
 };
 
 const trendMinutes = 15;
@@ -30,6 +32,8 @@ export const idOf = (c: Consumer) => `${c.kind} ${c.log} ${c.name}`;
 
 function addressOf(c: Consumer) {
   if (c.kind === "kafka") return kafkaGroupAddress(c);
+  // Only a block names the processor's cache.
+  if (c.kind === "processor") return c.blocked ? processorAddress(c.blocked.cache) : "#/processors";
   if (c.kind === "group") return withQuery(`${logAddress(c)}/groups`, { group: c.name });
   return withQuery(`${logAddress(c)}/activity`, { subscription: c.name });
 }
@@ -37,6 +41,7 @@ function addressOf(c: Consumer) {
 export function Name({ consumer: c }: { consumer: Consumer }) {
   const name = escapeControls(c.name);
   const log = realName(c.log, c.kafka_name);
+  const block = c.blocked && blockText(c.blocked.shards, c.blocked.first);
   return (
     <>
       <a class="clip" href={addressOf(c)} title={name}>
@@ -45,6 +50,11 @@ export function Name({ consumer: c }: { consumer: Consumer }) {
       <small class="clip" title={log}>
         {log}
       </small>
+      {block && (
+        <small class="clip" title={block}>
+          {block}
+        </small>
+      )}
     </>
   );
 }
@@ -57,6 +67,7 @@ function State({ consumer: c }: { consumer: Consumer }) {
         <Badge state={c.state} />
       </span>
     );
+  if (c.blocked) return <Badge state="blocked" />;
   if (c.stuck) return <StuckMark consumer={c} />;
   if (c.paused) return <Badge state="paused" />;
   return <Badge state={c.throttled ? "throttled" : activity} />;
@@ -81,6 +92,7 @@ function Actions({ consumer: c }: { consumer: Consumer }) {
   // An inexact figure would misstate what a deletion loses.
   const lag = c.state === "current" && !c.lag_is_upper_bound ? c.lag : undefined;
   if (c.kind === "subscription") return <DeleteSubscription {...c} lag={lag} />;
+  if (c.kind === "processor") return <a href={addressOf(c)}>Members and shards</a>;
   if (c.kind === "kafka") return <a href={addressOf(c)}>Members and offsets</a>;
   return (
     <>
@@ -167,7 +179,7 @@ export function ConsumersPage() {
     <>
       <PageHeader
         title="Consumers"
-        subtitle="How many records each group and durable subscription has yet to process"
+        subtitle="How many records each group, durable subscription and processor has yet to process"
       />
       <Card title="All consumers" tools={tools}>
         {incomplete.length > 0 && (

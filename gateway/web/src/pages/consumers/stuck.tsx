@@ -10,6 +10,7 @@ import { fromNow, plural } from "../../text/format";
 import { stuckCause, stuckSince } from "../../text/history";
 import { Badge, Warning } from "../../ui/feedback";
 import { historyEveryMs } from "../../ui/history";
+import { blockText } from "../processors/processors";
 
 const maxNamed = 5;
 
@@ -55,7 +56,10 @@ export function StuckNotice({ consumers, nameOf = (c) => c.name }: NoticeProps) 
   const lines = consumers.flatMap((c) => {
     if (!c.stuck) return [];
     const start = `${stuckSince(c.stuck)} (${fromNow(c.stuck.since)})`;
-    return `${escapeControls(nameOf(c))} is stuck ${start}. ${stuckCause(c.stuck, c.kind)}.`;
+    const cause = c.blocked
+      ? blockText(c.blocked.shards, c.blocked.first)
+      : stuckCause(c.stuck, c.kind);
+    return `${escapeControls(nameOf(c))} is stuck ${start}. ${cause}.`;
   });
   if (lines.length === 0) return null;
   const others = lines.splice(maxNamed).length;

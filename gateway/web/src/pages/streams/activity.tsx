@@ -18,6 +18,7 @@ import { DeleteSubscription } from "../consumers/actions";
 import { ConsumerHistory } from "../consumers/history";
 import { useStuck } from "../consumers/stuck";
 import { useLogHistory } from "../logs/history";
+import { cursorPrefix } from "../processors/processors";
 
 /** After a restore, the sum of a few shards' offsets would pass 2^53. Their remainders rise alike. */
 const offsetCycle = 2 ** 40;
@@ -57,14 +58,22 @@ export function Activity({ log }: { log: Log }) {
   );
 }
 
+/** Returns the consumer to which a cursor belongs. */
+const consumerOf = (cursor: string) =>
+  cursor.startsWith(cursorPrefix)
+    ? ({ kind: "processor", name: cursor.slice(cursorPrefix.length) } as const)
+    : ({ kind: "subscription", name: cursor } as const);
+
 function Subscriptions({ log }: { log: Log }) {
   const query = useQuery<Page<Cursor>>(`${logPath(log, "logs")}/cursors`);
   const all = (query.data?.items ?? []).toSorted((a, b) => a.name.localeCompare(b.name));
   const cursors = useSlices({ ...query, data: query.data && { items: all } });
   const lagOf = (name: string) => sum(all, (c) => (c.name === name ? c.lag : 0));
-  const stuck = useStuck("subscription");
+  const stuck = { subscription: useStuck("subscription"), processor: useStuck("processor") };
   const stateOf = (c: Cursor) => {
-    if (stuck(c.name, c.shard)) return "stuck";
+    const { kind, name } = consumerOf(c.name);
+    if (stuck[kind](name, c.shard)) return "stuck";
+    if (kind === "processor") return "processor"; // it never holds its cursor
     return c.held ? "active" : "idle";
   };
   const names = [...new Set(all.map((c) => c.name))];
@@ -107,9 +116,12 @@ function Subscriptions({ log }: { log: Log }) {
               kind: "actions",
               // A subscription has a row for each shard, but is deleted as a whole.
               cell: (c) =>
-                all.find((first) => first.name === c.name) === c && (
+                all.find((first) => first.name === c.name) === c &&
+                (consumerOf(c.name).kind === "processor" ? (
+                  <a href="#/processors">Processors</a>
+                ) : (
                   <DeleteSubscription log={log.log} name={c.name} lag={lagOf(c.name)} />
-                ),
+                )),
             },
           ]}
         />
@@ -125,7 +137,7 @@ function Subscriptions({ log }: { log: Log }) {
               onChange={(subscription) => setParams({ subscription })}
             />
           </div>
-          <ConsumerHistory log={log.log} kind="subscription" name={shown} />
+          <ConsumerHistory log={log.log} {...consumerOf(shown)} />
         </>
       )}
     </>
