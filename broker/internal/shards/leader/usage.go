@@ -29,7 +29,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 		u.RemoteBytes, u.BacklogBytes = v.Manifest.Bytes, s.backlog(&v).Bytes
 	}
 	if s.cfg.KeepNewest && v.Keys != nil {
-		u.Keys = new(int64(v.Keys.Len()))
+		u.Keys = new(int64(v.Keys.LenWithout(wire.ProcessorPrefix)))
 	}
 	u.Processor = s.Processor()
 	var err error
