@@ -22,6 +22,14 @@ func (w worker) count(ctx context.Context, restarted bool) error {
 	defer c.Close()
 	counts, jobs := c.Cache("counts"), c.Queue("jobs")
 	switch {
+	case w.has("by-processor"): // each job has the number that the state gives it
+		numbers := c.QueueOf[int]("jobs")
+		return c.StreamOf[int]("in").Process(ctx, "counter", c.CacheOf[int]("state"), func(_ context.Context, tx *client.Tx, _ int, seen *int) error {
+			*seen++
+			tx.Add(counts, "total", 1)
+			tx.Push(numbers, "", *seen)
+			return nil
+		})
 	case w.has("by-offset"): // its ids must outlast a restart
 		return forEachRecord(ctx, c, func(rec client.Record) error {
 			id := fmt.Sprint("in/", rec.Offset)

@@ -38,6 +38,11 @@ func TestVerdictsOnWaysToCountOnce(t *testing.T) {
 			},
 		},
 		{
+			name: "processor", trait: "by-processor", check: exact,
+			flags: []string{"--at", "outage after put counts", "--at", "compact after put state", "--at", "unknown after publish jobs"},
+			want:  []string{"3 passed, 0 failed"},
+		},
+		{
 			name: "retry within the window", trait: "by-attempt", check: noRetryStored,
 			flags: []string{"--faults", "outage"}, want: []string{"ok      outage after publish jobs #2", "1 passed, 0 failed"},
 		},
