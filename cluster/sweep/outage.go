@@ -55,8 +55,8 @@ func (in *injector) noteIDs(e tap.Event) {
 			d.written[e.Log][id] = true
 		case passed && d.written[e.Log][id] && in.remedy == "":
 			in.remedy = fmt.Sprintf("the write to %s with the dedup id %.60q took effect twice, because the outage outlasted that log's "+
-				"dedup_window of %v. To be exact through any outage, use a processor (StreamOf.Process in Go), or store the id with its "+
-				"effect. If you promise less, give your longest outage as --max-outage, and make dedup_window longer", e.Log, id.ID, window)
+				"dedup_window of %v. To be exact through any outage, use a processor (StreamOf.Process in Go), or a conditional "+
+				"write. If you promise less, give your longest outage as --max-outage, and make dedup_window longer", e.Log, id.ID, window)
 		}
 	}
 }

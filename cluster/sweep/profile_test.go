@@ -93,6 +93,28 @@ func TestSelectionLimitsAllPasses(t *testing.T) {
 	}
 }
 
+func TestOutagesHitOnlyDedupIDsAndCompactionsNoLeases(t *testing.T) {
+	p := newProfile()
+	p.work.testing = true
+	for _, e := range []tap.Event{
+		{Kind: tap.Publish, Log: "plain"},
+		{Kind: tap.Publish, Log: "ids", IDs: []tap.DedupID{{ID: "x"}}},
+		{Kind: tap.Put, Log: "values", Compactable: true},
+		{Kind: tap.Put, Log: "locks", Compactable: true, TTLs: []time.Duration{time.Second}},
+	} {
+		e.After, e.Shard = true, tap.AnyShard
+		p.add(0, e)
+		p.add(0, e)
+	}
+	var names []string
+	for _, f := range p.firstPass(selection{hasApps: true, actions: []action{outage, compact}}) {
+		names = append(names, f.String())
+	}
+	if got, want := strings.Join(names, ","), "outage after publish ids #2,compact after put values #2"; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
 func TestRenewalsDuringWorkComeFirst(t *testing.T) {
 	p := newProfile()
 	p.work.testing = true
