@@ -63,8 +63,8 @@ func (c *compactor) checkTrimKeys(ev *TrimKeys) *code.Error {
 	case !c.keys.ready():
 		return code.New(code.Opening, "the shard's key index is not ready").Retry(keysSoon)
 	case c.keys.index.LenWithout(batch.ProcessorPrefix) < c.keys.index.Len(): // a later key has a higher offset
-		return code.New(code.BadRequest, "trim a compacted topic: it has the checkpoints of a processor, which would repeat its "+
-			"effects without them: use margay processor reset or delete")
+		return code.New(code.BadRequest, "trim a compacted topic: it has the reserved keys of a processor, which would repeat its "+
+			"effects without them: delete the other keys instead")
 	case c.queue.awaitsPlaces():
 		return code.New(code.Opening, "the shard is still indexing records relocated by compaction").Retry(keysSoon)
 	case c.log.full && len(ev.Keys) > 0: // tombstones are records

@@ -13,6 +13,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
+	"margay.dev/wire/topic"
 )
 
 // This file replays into a log that keeps each key's newest record. An old value must never replace a newer one.
@@ -53,26 +54,29 @@ func (r *logRun) putKeys(ctx context.Context, shards []*shard) (err error) {
 	return p.window.drain(ctx)
 }
 
-var errProcessor = errors.New("the cache holds the state of a processor, and a replay would change the versions of its " +
+var errProcessor = errors.New("the cache holds the state of a processor, and a replay would part the states from their " +
 	"checkpoints: replay the processor's input instead, and none of its outputs")
 
-// checkNoProcessor refuses the records if the target has a reserved key, or would get one. A checkpoint's version is the
-// sequence of its effects, and a state must not change without its checkpoint.
+// checkpoints matches a processor's checkpoints. Its other reserved keys may outlast it.
+const checkpoints = batch.ProcessorPrefix + "+/at/#"
+
+// checkNoProcessor refuses the records if the target has a checkpoint, or would get one. A state must change only in the
+// batch of its checkpoint, and a replay puts each key alone.
 func (r *logRun) checkNoProcessor(ctx context.Context, shards []*shard) error {
 	if !slices.ContainsFunc(shards, (*shard).hasRecords) {
 		return nil
 	}
-	reserved, err := r.client.Cache(r.target.FullName()).Count(ctx, client.Prefix(batch.ProcessorPrefix))
+	stored, err := r.client.Cache(r.target.FullName()).Count(ctx, client.Pattern(checkpoints))
 	if err != nil {
 		return err
 	}
-	if reserved > 0 {
+	if stored > 0 {
 		return errProcessor
 	}
 	live := map[string]bool{}
 	for _, s := range shards {
 		err := s.records(ctx, control.KeepNewest, func(rec *record) error {
-			if batch.IsReserved(rec.Key) {
+			if topic.Match(checkpoints, rec.Key) {
 				live[string(rec.Key)] = rec.Value != nil
 			}
 			return nil

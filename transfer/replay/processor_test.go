@@ -19,7 +19,7 @@ func TestStateOfAProcessorIsNotReplayed(t *testing.T) {
 			a.create(control.PresetCache, control.LogSpec{Name: name})
 		}
 		a.publish("state", pair("a", "1"), checkpoint)
-		a.publish("former", pair("b", "1"), checkpoint, client.Record{Key: checkpoint.Key})
+		a.publish("former", pair("b", "1"), checkpoint, client.Record{Key: checkpoint.Key}, pair(batch.ProcessorPrefix+"definition", "deleted"))
 		a.publish("plain", pair("c", "1"))
 		dir := a.standby()
 		refused := func(from, into string) bool {

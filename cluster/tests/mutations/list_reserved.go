@@ -43,7 +43,7 @@ func reservedKeyRules() []mutation {
 		},
 		{
 			name: "replay-a-checkpoint",
-			why:  "A checkpoint's version is the sequence of its effects, and a replay would change it.",
+			why:  "A replay puts each key alone, so it would part the states from their checkpoints.",
 			file: "transfer/replay/keys.go",
 			old:  "live[string(rec.Key)] = rec.Value != nil",
 			new:  "live[string(rec.Key)] = false",
