@@ -93,6 +93,7 @@ var layout = []struct {
 		{row: "shards-delivery"},
 		{row: "shards-logs"},
 	}},
+	{"Processors with three replicas", "", []entry{{row: "processor-backlog"}, {row: "processor-latency"}, {row: "processor-keys"}}},
 	{"Failures and operations", "", []entry{
 		{row: "replicated-failover"},
 		{row: "replicated-full-failover"},

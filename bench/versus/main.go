@@ -223,7 +223,7 @@ func (c *comparison) limit(r row) time.Duration {
 // makeAll builds our programs and the peers that the rows need. It returns why peers could not be built.
 func makeAll(ctx context.Context, root, binaries string, rows []row, say func(string, ...any)) (missing map[string]string, err error) {
 	say("building margay and the benchmark programs")
-	if err := build.Ours(ctx, root, binaries, "margay", "limits", "driver", "keys", "queues", "replicated", "kafka", "lossy"); err != nil {
+	if err := build.Ours(ctx, root, binaries, "margay", "limits", "driver", "keys", "queues", "replicated", "kafka", "processor", "lossy"); err != nil {
 		return nil, err
 	}
 	needed := map[string]bool{}

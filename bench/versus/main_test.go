@@ -35,7 +35,7 @@ serve) echo '{"addr":"127.0.0.1:7","pid":'$$'}'; while read line; do :; done;;
 "failover_median_seconds":2,"failover_max_seconds":3,"led_again_seconds":4,"idle_cpu_percent":1,"create_cpu_ratio":10,
 "longest_stall_seconds":0.1,"rebuild_mb_per_second":70,"raw_mb_per_second":100,"p99_seconds":0.02,"quiet_p99_seconds":0.01,
 "tiered_rate":95,"acknowledged_rate":97,"plain_rate":100,"cold_mb_per_second":80,"download_mb_per_second":100,"plain_mb_per_second":90,
-"rss_ratio":1,"tenth_rss_bytes":20000000,"copied_bytes":1000,"local_bytes":1000,
+"client_heap_bytes":1000000,"rss_ratio":1,"tenth_rss_bytes":20000000,"copied_bytes":1000,"local_bytes":1000,
 "storage":{"bytes_per_second":95e6},"bare":{"bytes_per_second":100e6}}';;
 esac
 `
@@ -45,7 +45,7 @@ func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 	t.Helper()
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
-	for _, name := range []string{"margay", "limits", "driver", "keys", "queues", "replicated", "kafka", "nats", "redis", "etcd", "rabbitmq", "unshare"} {
+	for _, name := range []string{"margay", "limits", "driver", "keys", "queues", "replicated", "kafka", "processor", "nats", "redis", "etcd", "rabbitmq", "unshare"} {
 		script := fake
 		if name == "redis" {
 			script = "#!/bin/sh\necho 'redis-server is not installed' >&2\nexit 69\n"

@@ -38,7 +38,7 @@ func (p planner) plan() []row {
 	return arrange(slices.Concat(
 		p.publishing(), p.transporting(), p.delivering(), p.caching(), p.watching(), p.queueing(),
 		p.remembering(), p.replicating(), p.sharding(), p.tiering(), p.kafka(), p.kafkaInBulk(), p.lossy(),
-		p.betweenBrokers(), p.cpuTimes(), p.careful(),
+		p.betweenBrokers(), p.cpuTimes(), p.careful(), p.processing(),
 	))
 }
 

@@ -266,3 +266,18 @@ func (b Binaries) MargayKafka(l Load, args ...string) Job {
 func (b Binaries) Kafka(brokers string, l Load, args ...string) Job {
 	return Job{Drive: func(string, *launch.Server) launch.Command { return b.kafka(l, []string{"-brokers", brokers}, args) }}
 }
+
+// Processor is bench/processor with three brokers, which it starts.
+func (b Binaries) Processor(args ...string) Job {
+	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
+		where := []string{b.path("processor"), "-margay", b.path("margay"), "-dir", filepath.Join(dir, "data")}
+		return launch.Command{Argv: slices.Concat(where, args)}
+	}}
+}
+
+// KafkaProcessor is bench/processor against a running cluster. brokers is as for [Binaries.Kafka].
+func (b Binaries) KafkaProcessor(brokers string, args ...string) Job {
+	return Job{Drive: func(string, *launch.Server) launch.Command {
+		return launch.Command{Argv: slices.Concat([]string{b.path("processor"), "-brokers", brokers}, args)}
+	}}
+}
