@@ -190,9 +190,15 @@ type Locator struct {
 // Locate returns a locator that looks the log up at its first use.
 func (c *Client) Locate(ctx context.Context, log *control.Log) *Locator {
 	l := &Locator{client: c, log: log}
-	l.first = sync.OnceValue(func() error {
+	once := sync.OnceValue(func() error {
 		return c.Retry(ctx, func(bool) error { return l.refresh(ctx) })
 	})
+	turn := make(chan struct{}, 1) // a wait for the mutex of once would stop virtual time
+	l.first = func() error {
+		turn <- struct{}{}
+		defer func() { <-turn }()
+		return once()
+	}
 	return l
 }
 
