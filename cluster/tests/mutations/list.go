@@ -86,5 +86,6 @@ func mutations() []mutation {
 	all = append(all, startRules()...)
 	all = append(all, throttleRules()...)
 	all = append(all, storedShardRules()...)
+	all = append(all, simulatedProcessorRules()...)
 	return slices.Concat(all, sharingRules(), waveRules(), readOnlyRules(), spaceRules(), switchRules(), standbyDeletionRules(), copyFlushRules(), copyDeletionRules(), schemaRegistryRules(), kafkaLoginRules(), claimRules(), queueModelRules())
 }

@@ -34,7 +34,7 @@ func runSeedsOf(t *testing.T, o Options, n int, matches func(*plan) bool, wanted
 	}
 	counts := map[string]int{}
 	missing := func() bool { return slices.ContainsFunc(wanted, func(kind string) bool { return counts[kind] == 0 }) }
-	for seed, runs := uint64(0), 0; runs < n || (missing() && runs < 10*n); seed++ {
+	for seed, runs := uint64(0), 0; runs < n || (missing() && !t.Failed() && runs < 10*n); seed++ {
 		if !matches(&newWorld(seed, o).plan) {
 			continue
 		}

@@ -117,26 +117,24 @@ func (w *world) playProcessor() {
 }
 
 func (p *processing) start() {
-	w := p.w
-	for _, l := range w.ledgers {
+	for _, l := range p.w.ledgers {
 		if l.plan.compacted {
-			(&compactor{caller{w: w, plan: l.plan}}).start()
+			(&compactor{caller{w: p.w, plan: l.plan}}).start()
 		}
 	}
 	p.addInputShard()
-	p.repeat(w.pace, 40*time.Millisecond, p.feed)
-	p.repeat(w.pace, 200*time.Millisecond, p.writeOutside)
-	anyTime := func(most time.Duration) time.Duration { return w.between(0, most) }
-	p.repeat(anyTime, 300*time.Millisecond, p.publishAsBystander)
-	p.repeat(anyTime, 600*time.Millisecond, p.disturb)
+	p.repeat(60*time.Millisecond, p.feed)
+	p.repeat(200*time.Millisecond, p.writeOutside)
+	p.repeat(300*time.Millisecond, p.publishAsBystander)
+	p.repeat(600*time.Millisecond, p.disturb)
 }
 
-// repeat calls f after each pause, until the faults stop.
-func (p *processing) repeat(pause func(most time.Duration) time.Duration, most time.Duration, f func()) {
-	p.w.after(pause(most), "processing", func() {
+// repeat calls f after each random pause, until the faults stop.
+func (p *processing) repeat(longestPause time.Duration, f func()) {
+	p.w.after(p.w.between(0, longestPause), "processing", func() {
 		if !p.w.calm {
 			f()
-			p.repeat(pause, most, f)
+			p.repeat(longestPause, f)
 		}
 	})
 }
