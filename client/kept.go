@@ -92,8 +92,8 @@ func (c *Client) lastKept(ctx context.Context, p wire.KeptProducer, log batch.Lo
 	return last.LastSequence, orNil(err)
 }
 
-// forgetKept frees the kept producers of a state cache in the first shards of a log. Each may start again without
-// a predecessor, at a higher sequence.
+// forgetKept frees the kept producers of a state cache in the first shards of a log. A shard remembers their last
+// sequences until it has many newer freed ones.
 func (c *Client) forgetKept(ctx context.Context, state, log batch.LogID, shards int) error {
 	return orNil(inWaves(shards, func(shard int) *Error {
 		f := &wire.KeptRequest{Log: log, Shard: uint32(shard), Forget: true, Producer: wire.KeptProducer{State: state}}

@@ -77,7 +77,8 @@ func StateMemory(bytes int) ProcessOption {
 // and is not stored while it stays zero. Keep nothing in a state that its codec does not store.
 //
 // Instances with the same name share the shards. A cache holds one processor with one input, and Process
-// refuses another with [ErrConflict]. The name follows the rule for logs, and has at most 47 bytes.
+// refuses another with [ErrConflict]. So it does while the states of a deleted processor remain.
+// The name follows the rule for logs, and has at most 47 bytes.
 //
 // If a record cannot be decoded, or fn returns an error or panics, the record's shard is blocked. The earlier
 // records are committed, the cause is logged and shown by `margay processor info`, and the record is retried
@@ -181,10 +182,16 @@ func (p *processor) start(ctx context.Context, state *Cache, name, input string)
 	if err := p.c.requireKept(limited, p.info.Log); err != nil {
 		return 0, code.From(err).InLog(state.name)
 	}
+	if p.definition.Deleting {
+		return 0, p.errDeleting()
+	}
 	if p.definition.Name == "" {
 		if pairs := len(in.Shards) * len(p.info.Shards); pairs > process.MaxPairs {
 			return 0, code.New(code.BadRequest, "process %s: its %d shards and the %d of %s make %d pairs, which exceeds the limit of %d: use a cache with fewer shards",
 				input, len(in.Shards), len(p.info.Shards), state.name, pairs, process.MaxPairs)
+		}
+		if err := p.checkNoOldStates(limited); err != nil {
+			return 0, err
 		}
 		first, err := p.definitionFromEarliest(limited, name, in)
 		if err == nil {
@@ -199,6 +206,26 @@ func (p *processor) start(ctx context.Context, state *Cache, name, input string)
 			input, name, state.name, d.Name, d.Input, state.name)
 	}
 	return len(in.Shards), nil
+}
+
+// checkNoOldStates refuses a cache that holds the states of a deleted processor. They may include any record
+// of the input, and no position says which.
+func (s *processorState) checkNoOldStates(ctx context.Context) *Error {
+	if s.definition.Deletions == 0 {
+		return nil
+	}
+	if states, err := s.cache.Count(ctx); err != nil || states == 0 {
+		return code.From(err)
+	}
+	_, now, err := s.readDefinition(ctx)
+	if err != nil {
+		return err
+	}
+	if now.Version != s.defined.Version { // the states belong to an instance that was faster
+		return s.errChanged()
+	}
+	return code.New(code.Conflict, "cache %s holds the states of a deleted processor, in which a new one would count records twice: "+
+		"delete its keys, or use another cache", s.cache.name)
 }
 
 // checkDurable refuses a log that can lose an acknowledged record without an operator's decision.

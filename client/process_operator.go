@@ -200,11 +200,15 @@ func (s *processorState) awaitChanges(ctx context.Context, writes []process.Writ
 
 // ResetProcessor applies a processor's pending effects, deletes its states, and moves it to the input's earliest
 // records. It then emits every effect again. While members live, the error is [ErrConflict]. If the call is
-// interrupted, the processor may be blocked until it is repeated.
+// interrupted, the processor may be blocked until it is repeated. If a destination and the state have lost different
+// commits, the call records that block and fails with [ErrConflict], until [hook.ResumeProcessor] accepts it.
 func (hook) ResetProcessor(ctx context.Context, c *Client, state string) error {
 	s, err := openProcessor(ctx, c, state)
 	if err != nil {
 		return err
+	}
+	if s.definition.Deleting {
+		return s.errDeleting()
 	}
 	in, failure := c.lookup(ctx, s.definition.Input)
 	if failure != nil {
@@ -251,7 +255,7 @@ func (s *processorState) deleteStates(ctx context.Context, o *process.Owner) err
 }
 
 // DeleteProcessor applies a processor's pending effects, frees its kept producers, and deletes its position. The
-// states remain. It fails like [hook.ResetProcessor].
+// states remain, and no processor starts on them. It fails like [hook.ResetProcessor].
 func (hook) DeleteProcessor(ctx context.Context, c *Client, state string) error {
 	s, err := openProcessor(ctx, c, state)
 	if err != nil {
@@ -260,6 +264,11 @@ func (hook) DeleteProcessor(ctx context.Context, c *Client, state string) error 
 	owners, err := s.fence(ctx, len(s.definition.Starts))
 	if err != nil {
 		return err
+	}
+	deleting := s.definition
+	deleting.Deleting = true
+	if err := s.define(ctx, deleting); err != nil {
+		return partlyApplied(err)
 	}
 	if err := s.forgetProducers(ctx, owners); err != nil {
 		return partlyApplied(err)
@@ -343,6 +352,9 @@ func (s *processorState) drive(ctx context.Context, o *process.Owner) *Error {
 	switch end := o.Ended(); {
 	case o.Fenced(), end.Kind == process.Closed:
 		return nil
+	case end.Block.Cause == process.CauseDiverged:
+		return code.New(code.Conflict, "change the processor of %s: %s: to accept missing or repeated effects, "+
+			"run `margay processor resume %[1]s --accept-loss`, and repeat this command", s.cache.name, end.Block.Reason)
 	case end.Kind == process.Blocked:
 		return code.New(code.From(end.Err).Code, "change the processor of %s: %s: %w", s.cache.name, end.Block.Reason, end.Err)
 	case end.Err != nil:

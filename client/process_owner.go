@@ -68,18 +68,24 @@ func logBlock(log *slog.Logger, end *process.End) {
 	log.Error("the processor's shard is blocked", args...)
 }
 
-// currentConfig reads what may have changed since the last owner. It ends the processor if that was deleted,
-// because an owner would otherwise create its checkpoints again, and repeat every record.
-func (p *processor) currentConfig(ctx context.Context, shard uint32) (process.Config, error) {
+// currentDefinition ends the processor if its deletion has begun, because an owner would otherwise create its
+// checkpoints again, and repeat every record.
+func (p *processor) currentDefinition(ctx context.Context) (process.Definition, *Error) {
 	d, _, err := p.readDefinition(ctx)
 	switch {
 	case p.c.isGone(ctx, p.cache.name, p.info.Log, err):
 		err = code.New(code.Deleted, "process %s: cache %s was deleted", p.definition.Input, p.cache.name)
 		p.fail(err)
-	case err == nil && (d.Name != p.definition.Name || d.Deletions != p.definition.Deletions):
+	case err == nil && (d.Deleting || d.Name != p.definition.Name || d.Deletions != p.definition.Deletions):
 		err = code.New(code.Deleted, "process %s: the processor %q was deleted", p.definition.Input, p.definition.Name)
 		p.fail(err)
 	}
+	return d, err
+}
+
+// currentConfig reads what may have changed since the last owner.
+func (p *processor) currentConfig(ctx context.Context, shard uint32) (process.Config, error) {
+	d, err := p.currentDefinition(ctx)
 	if err != nil {
 		return process.Config{}, err
 	}
@@ -207,6 +213,11 @@ func (r *ownerRun) start(ctx context.Context, action process.Action) {
 	done := func(result process.Result) { post(ctx, r.events, func() { r.owner.Done(action, result) }) }
 	r.requests.Go(func() {
 		if a, ok := action.(*process.Subscribe); ok {
+			// A deletion may have removed the checkpoints after the configuration was read. A later one fences them.
+			if _, err := r.p.currentDefinition(ctx); err != nil {
+				done(process.Result{Outcome: process.Unknown, Err: err})
+				return
+			}
 			done(resultOf(r.readInput(ctx, a.From, func() { done(process.Result{}) })))
 			return
 		}

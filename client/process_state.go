@@ -82,9 +82,18 @@ func (s *processorState) define(ctx context.Context, d process.Definition) *Erro
 	case err == nil:
 		s.definition, s.defined = d, process.Entry{Value: value, Version: ack.Version(), Generation: ack.Generation}
 	case err.Code == code.Conflict:
-		return code.New(code.Conflict, "the processor of %s was changed concurrently", s.cache.name).WithClass(Refused)
+		return s.errChanged()
 	}
 	return err
+}
+
+func (s *processorState) errChanged() *Error {
+	return code.New(code.Conflict, "the processor of %s was changed concurrently", s.cache.name).WithClass(Refused)
+}
+
+func (s *processorState) errDeleting() *Error {
+	return code.New(code.Conflict, "the deletion of the processor of %s has not finished: if it was interrupted, run `margay processor delete %[1]s` again",
+		s.cache.name)
 }
 
 // config returns the configuration of an input shard's owner.

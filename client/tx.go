@@ -57,7 +57,7 @@ func (tx *Tx) Publish[T any](stream *StreamOf[T], key string, v T, opts ...Recor
 }
 
 // Add adds delta to a counter, like [Cache.Add]. The options are [TTL], [InitialTTL] and [NoTTL]. The
-// increments of several records may be stored as one.
+// increments of several records may be stored as one. The handle must refer to a cache.
 func (tx *Tx) Add(counters *Cache, key string, delta int64, opts ...AddOption) {
 	o := putOptions{derive: wire.OpAdd}
 	if len(opts) > 0 {
@@ -99,6 +99,11 @@ func (tx *Tx) emit(c *Client, name string, rec *Record, delta int64, err error) 
 	info, failure := tx.lookup(name)
 	if failure != nil {
 		tx.failure = failure
+		return
+	}
+	// A stream refuses increments permanently once it is tiered or has more shards.
+	if tx.c != nil && rec.options.derive != 0 && info.Keep != wire.KeepNewest {
+		tx.failure = &process.Failure{Cause: process.CauseHandler, Reason: "the handler adds to a counter in " + name + ", which is not a cache"}
 		return
 	}
 	if err == nil {

@@ -18,7 +18,8 @@ const MaxKeptProducers = 10_000
 //
 //  1. A producer is never evicted. It has one last batch, and each new batch must name that as its predecessor.
 //  2. Only [ForgetKept] frees a producer. A late copy of its first batch names no predecessor, and would then look
-//     new. So a freed producer stays as a fence for the sequences that it has used.
+//     new. So a freed producer stays as a fence, with its last sequence. A state that is restored from before the
+//     deletion can follow that sequence, or learns that it has lost commits.
 //  3. A fence is removed only when [MaxKeptProducers] newer ones exist.
 type keptProducers struct {
 	env
@@ -73,12 +74,17 @@ func (t *keptProducers) admit(p *Publish) *code.Error {
 	return t.usable()
 }
 
-// last returns a producer's newest sequence, which may be pending. It is 0 unless the producer is live.
+// last returns a producer's newest sequence, which may be pending. It is 0 unless the producer is live or freed.
 func (t *keptProducers) last(id uint64) uint64 {
-	if v, ok := t.get(id); ok && v.value.Status == batch.KeptLive {
+	if v, ok := t.get(id); ok {
 		return v.value.Last.Sequence
 	}
 	return 0
+}
+
+func (t *keptProducers) isLive(id uint64) bool {
+	v, ok := t.get(id)
+	return ok && v.value.Status == batch.KeptLive
 }
 
 // seenBefore handles a publish that is a retry or that the table refuses, and reports whether it did.
@@ -92,14 +98,14 @@ func (t *keptProducers) seenBefore(p *Publish, eff *Effects) bool {
 	switch last := t.last(id); {
 	case !p.isKept(), known && v.value.State != p.Kept:
 		err = code.New(code.PermissionDenied, "producer id %x belongs to a processor", id)
-	case sequence == last:
+	case sequence == last && t.isLive(id): // a fence has no offsets to acknowledge
 		p.Derives = nil // the producer needs no sums, which would cost a read of the log
 		t.replies.duplicate(p, new(storedIn(v.value.Last)), eff)
 		return true
 	case p.Previous != last, known && sequence <= v.value.Last.Sequence:
 		err = code.New(code.OutOfOrder, "batch %d of a processor claims to follow %d, but the last stored one is %d", sequence, p.Previous, last).
 			With(code.DetailLastSequence, last)
-	case last == 0 && t.len() >= t.cfg.MaxKept && len(t.withStatus(batch.KeptLive)) >= t.cfg.MaxKept:
+	case !t.isLive(id) && t.len() >= t.cfg.MaxKept && len(t.withStatus(batch.KeptLive)) >= t.cfg.MaxKept:
 		err = code.New(code.ProducersFull, "the shard has reached its limit of %d producers of processors: "+
 			"remove a processor that writes to it with `margay processor delete`", t.cfg.MaxKept).With(code.DetailLimit, uint64(t.cfg.MaxKept))
 	default:
@@ -112,7 +118,7 @@ func (t *keptProducers) seenBefore(p *Publish, eff *Effects) bool {
 
 // announce logs that a producer is a kept one, unless it is live. The caller appends its batch next.
 func (t *keptProducers) announce(now int64, p *Publish, eff *Effects) {
-	if id := p.Batch.ProducerID(); p.isKept() && t.last(id) == 0 {
+	if id := p.Batch.ProducerID(); p.isKept() && !t.isLive(id) {
 		t.announced = batch.KeptProducer{ID: id, State: p.Kept, Status: batch.KeptAnnounced, Last: batch.Stored{Sequence: p.Batch.ProducerSequence()}}
 		t.log.control(now, eff, t.announced)
 	}

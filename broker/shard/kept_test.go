@@ -154,12 +154,12 @@ func TestFreedKeptProducerRepeatsNoBatch(t *testing.T) {
 		l.wantKeptStored(stateB, 8, 5, 0)
 		l.forgetKept(stateA)
 		restart(l)
-		l.wantKeptLast(7, 0)
+		l.wantKeptLast(7, 9)
 		l.wantKeptLast(8, 5)
-		l.wantKeptMismatch(7, 5, 0, 0)
-		l.wantKeptMismatch(7, 9, 5, 0)
-		l.wantKeptMismatch(7, 12, 9, 0)
-		l.wantKeptStored(stateA, 7, 12, 0)
+		l.wantKeptMismatch(7, 5, 0, 9)
+		l.wantKeptMismatch(7, 9, 5, 9)
+		l.wantKeptMismatch(7, 12, 0, 9)
+		l.wantKeptStored(stateA, 7, 12, 9)
 		restart(l)
 		l.wantKeptLast(7, 12)
 	})
@@ -178,7 +178,7 @@ func TestKeptProducersHaveTheirOwnLimit(t *testing.T) {
 	l.wantKeptStored(stateA, 100, 6, 5)
 	l.forgetKept(stateA)
 	l.wantKeptStored(stateB, 7, 5, 0)
-	l.wantKeptMismatch(100, 5, 0, 0)
+	l.wantKeptMismatch(100, 5, 0, 6)
 }
 
 func TestOldestFencesOfKeptProducersAreRemoved(t *testing.T) {
@@ -189,8 +189,8 @@ func TestOldestFencesOfKeptProducersAreRemoved(t *testing.T) {
 			l.forgetKept(stateA)
 		}
 		restart(l)
-		l.wantKeptMismatch(7, 5, 0, 0)
-		l.wantKeptMismatch(9, 5, 0, 0)
+		l.wantKeptMismatch(7, 5, 0, 5)
+		l.wantKeptMismatch(9, 5, 0, 5)
 		l.wantKeptStored(stateA, 8, 5, 0)
 	})
 }

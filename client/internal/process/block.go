@@ -158,7 +158,7 @@ func (o *Owner) resolveMismatches() {
 		out := m.output()
 		ob.Mismatches = append(ob.Mismatches, Mismatch{m.lane.shard, out.To.Log, out.To.Shard, out.Sequence, m.have})
 	}
-	if !o.resets && !o.accepts(ob) {
+	if !o.accepts(ob) {
 		o.block(ob)
 		return
 	}

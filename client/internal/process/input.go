@@ -28,6 +28,9 @@ type input struct {
 	handled  Position  // the position after the open round
 	stopped  *obstacle // why queue[head] cannot be passed, or nil
 	cut      *Position // where the input was truncated, or nil
+	// jumped is a checkpoint that the reader has passed without a record before it, or nil. The owner then
+	// finishes its queue and restarts from there, so that the subscription checks that position's generation.
+	jumped *Position
 }
 
 // item is a record, or a gap if gapEnd is not zero.
@@ -47,21 +50,15 @@ type memory struct {
 
 // Wants reports whether the shell may deliver more records.
 func (o *Owner) Wants() bool {
-	return o.working() && o.stopped == nil && len(o.queue) < 2*o.cfg.RoundRecords && o.queuedBytes < maxQueuedBytes
+	return o.working() && o.stopped == nil && o.jumped == nil && len(o.queue) < 2*o.cfg.RoundRecords && o.queuedBytes < maxQueuedBytes
 }
 
 // Deliver queues the next record of the input.
 func (o *Owner) Deliver(r Record) {
-	if o.cut != nil {
-		return
+	if o.cut == nil && o.jumped == nil && o.received.Generation != r.Generation {
+		o.checkGeneration(&r)
 	}
-	// The subscription vouches only for the lowest checkpoint. If a newer generation begins before a
-	// higher one, the input has lost the records that this checkpoint covers.
-	if o.received.Generation != r.Generation && slices.ContainsFunc(o.lanes, func(l *lane) bool {
-		at := l.stored.Position
-		return o.received.Offset < at.Offset && at.Generation != 0 && at.Generation < r.Generation
-	}) {
-		o.cut = new(o.received)
+	if o.cut != nil || o.jumped != nil {
 		return
 	}
 	it := item{Record: r}
@@ -78,9 +75,24 @@ func (o *Owner) Deliver(r Record) {
 	o.received, o.idleTicks = Position{r.Offset + 1, r.Generation}, 0
 }
 
+// checkGeneration sets o.cut or o.jumped if a record's generation is newer than that of a checkpoint ahead of
+// the reader. The subscription vouches only for the lowest checkpoint.
+func (o *Owner) checkGeneration(r *Record) {
+	for _, l := range o.lanes {
+		at := l.stored.Position
+		switch older := at.Generation != 0 && at.Generation < r.Generation; {
+		case !older, at.Offset <= o.received.Offset:
+		case r.Offset < at.Offset: // the input has lost the records that this checkpoint covers
+			o.cut = new(o.received)
+		case o.jumped == nil || at.Offset < o.jumped.Offset: // its last records have expired, or were lost
+			o.jumped = new(at)
+		}
+	}
+}
+
 // Gap reports that the input's offsets [from, to) were deleted, or cannot be read.
 func (o *Owner) Gap(from, to uint64) {
-	if to > o.received.Offset {
+	if to > o.received.Offset && o.jumped == nil {
 		o.queue = append(o.queue, item{Offset: max(from, o.received.Offset), gapEnd: to})
 		o.received, o.idleTicks = Position{Offset: to}, 0
 	}

@@ -28,13 +28,15 @@ type Definition struct {
 	Starts  []uint64    `json:"starts"`
 	// Deletions counts the cache's earlier processors. It is all that remains of a deleted one.
 	Deletions int `json:"deletions,omitempty"`
+	// Deleting is set before a deletion removes anything. Without it, a missing checkpoint would look like a new one.
+	Deleting bool `json:"deleting,omitempty"`
 }
 
 // Deleted returns the definition that replaces d when its processor is deleted.
 func (d *Definition) Deleted() Definition { return Definition{Deletions: d.Deletions + 1} }
 
-// producer names a checkpoint's kept producer. A shard refuses the sequences that a forgotten producer has
-// used, so a later processor needs other names.
+// producer names a checkpoint's kept producer. A shard remembers the last sequence of a forgotten
+// producer, so a later processor needs other names.
 func (d *Definition) producer(checkpoint string) string {
 	if d.Deletions == 0 {
 		return checkpoint

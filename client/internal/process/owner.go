@@ -231,6 +231,11 @@ func (o *Owner) run() bool {
 		if !o.advanceIdle() {
 			o.block(o.stopped)
 		}
+	case o.jumped != nil && len(o.queue) == 0:
+		o.sealed = *o.jumped
+		if !o.advanceIdle() {
+			o.restart(nil)
+		}
 	case o.due:
 		o.due = false
 		o.advanceIdle()

@@ -21,15 +21,34 @@ func TestRoundCodesEachStateOnceAndCombinesIncrements(t *testing.T) {
 	}
 }
 
-func TestIncrementsThatWouldOverflowStayApart(t *testing.T) {
-	var p pending
-	for _, delta := range []int64{math.MaxInt64, 0, 1, -5, math.MinInt64} {
-		if e := (&Effect{Key: []byte("n"), Op: wire.OpAdd, Delta: delta}); !p.combine(e) {
-			p.add(e)
+func TestNoBatchHasAnIncrementThatMustFail(t *testing.T) {
+	add := func(delta int64) Effect { return Effect{Key: []byte("n"), Op: wire.OpAdd, Delta: delta} }
+	put := func(value string) Effect { return Effect{Key: []byte("n"), Value: []byte(value)} }
+	const most = math.MaxInt64
+	for name, c := range map[string]struct {
+		records                    [][]Effect
+		accepted, batches, effects int
+	}{
+		"overflow in a round":    {[][]Effect{{add(most)}, {add(0)}, {add(1)}, {add(-5)}}, 4, 2, 2},
+		"overflow in a record":   {[][]Effect{{add(-5)}, {add(most), add(1)}, {add(1)}}, 2, 1, 1},
+		"overflow after a write": {[][]Effect{{put("1")}, {add(most)}}, 2, 2, 2},
+		"text in a round":        {[][]Effect{{put("text")}, {add(1)}, {put("text")}, {add(1)}}, 4, 3, 4},
+		"text in a record":       {[][]Effect{{put("text"), add(1)}, {add(1)}}, 1, 1, 1},
+		"replaced text":          {[][]Effect{{put("text")}, {put("1"), add(1)}, {put("text")}, {{Key: []byte("n")}}, {add(1)}}, 5, 1, 6},
+		"only the deltas' sum":   {[][]Effect{{add(1)}, {put("-9")}, {add(most)}, {add(1)}}, 4, 1, 4},
+	} {
+		for _, keys := range []int{1, 10} {
+			w := newWorld(t, 1)
+			w.publish(len(c.records), keys, 1)
+			for i, effects := range c.records {
+				w.input[i].Source = effects
+			}
+			w.run()
+			if w.counted() != c.accepted || w.output.batches != c.batches || w.output.increments != c.effects {
+				t.Errorf("%s, %d keys: got %d records and %+v, want %d records, %d batches and %d effects",
+					name, keys, w.counted(), w.output, c.accepted, c.batches, c.effects)
+			}
 		}
-	}
-	if len(p.effects) != 3 || p.effects[1].Delta != -4 {
-		t.Errorf("got %+v", p.effects)
 	}
 }
 
@@ -170,6 +189,26 @@ func TestStateAheadOfACutInputBlocks(t *testing.T) {
 		w.wantTotals(10, 10)
 		w.resume()
 		w.run()
+		w.wantTotals(20, 20)
+	}
+}
+
+func TestBrokerDecidesOnACheckpointAfterExpiredRecords(t *testing.T) {
+	for _, cutAt := range []*uint64{nil, new(uint64(6))} {
+		w := newWorld(t, 2)
+		w.publish(10, 1, 1)
+		w.run() // one checkpoint stays at 0
+		w.publish(10, 4, 2)
+		w.input, w.cutAt = slices.Delete(w.input, 3, 10), cutAt
+		if cutAt != nil {
+			w.wantBlock(CauseCut)
+			w.wantTotals(10, 10)
+			w.resume()
+			w.cutAt = nil
+		}
+		if _, block := w.run(); block.Cause != "" {
+			t.Errorf("got %+v", block)
+		}
 		w.wantTotals(20, 20)
 	}
 }

@@ -11,7 +11,8 @@ import "slices"
 //  2. For a reset, call [Owner.DeleteStates] of any one of them for all states.
 //  3. Call [Owner.Rewind] or [Owner.Remove] of each, and run it until it has ended.
 //
-// If a resetter ends with [Restart] in step 1, start another. Any other early end fails the call.
+// If a resetter ends with [Restart] in step 1, start another. Any other early end fails the call. A resetter
+// records and passes blocks as a member does, so a resume works without members.
 func NewResetter(cfg Config) *Owner {
 	o := NewOwner(cfg, nil)
 	o.resets = true

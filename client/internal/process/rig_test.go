@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"maps"
 	"math/rand/v2"
+	"sort"
 	"strconv"
 	"testing"
 
@@ -34,6 +35,7 @@ type output struct {
 	last       map[string]uint64 // by producer
 	sum        int64
 	increments int
+	batches    int
 }
 
 func (o output) clone() output {
@@ -50,6 +52,7 @@ func newWorld(t *testing.T, stateShards int) *world {
 }
 
 // counter counts each key's records, and adds 1 to a total for each. It rejects a record that has a value.
+// If the record's Source is set, that holds its effects.
 type counter struct{ runs, decodes, encodes int }
 
 func (c *counter) Handle(r *Record, s *State) ([]Effect, *Failure) {
@@ -62,6 +65,9 @@ func (c *counter) Handle(r *Record, s *State) ([]Effect, *Failure) {
 	*s.Decoded.(*int)++
 	if r.Value != nil {
 		return nil, &Failure{Cause: CauseRecord}
+	}
+	if effects, ok := r.Source.([]Effect); ok {
+		return effects, nil
 	}
 	return []Effect{{To: Destination{Log: batch.LogID{2}, Name: "totals"}, Key: []byte("n"), Op: wire.OpAdd, Delta: 1}}, nil
 }
@@ -107,13 +113,14 @@ func (w *world) perform(o *Owner, action Action) (r Result) {
 			return Result{Outcome: OutOfOrder, Last: last}
 		default:
 			w.output.last[a.Producer] = a.Sequence
+			w.output.batches++
 			for _, e := range a.Effects {
 				w.output.sum += e.Delta
 				w.output.increments++
 			}
 		}
 	case *Subscribe:
-		w.read = int(a.From.Offset)
+		w.read = sort.Search(len(w.input), func(i int) bool { return w.input[i].Offset >= a.From.Offset })
 		if w.cutAt != nil && *w.cutAt < a.From.Offset {
 			o.Cut(*w.cutAt)
 		}

@@ -28,6 +28,7 @@ type round struct {
 	// careful encodes a state after each record, so that one record can be undone and its size is known. A round
 	// begins without that. If it then needs it, the handler runs again from the round's first record.
 	careful bool
+	full    bool // the next record's increments need another batch
 
 	previous        uint64 // the offset at which the last sealed round began
 	previousRecords int    // the number of that round's records
@@ -44,12 +45,6 @@ type part struct {
 type shardID struct {
 	log   batch.LogID
 	shard uint32
-}
-
-// pending holds a round's effects for one destination.
-type pending struct {
-	effects  []Effect
-	counters map[string]int // position of each key's last effect, if that is an increment
 }
 
 // A checkpoint is one record of a commit. It keeps a quarter of the brokers' limit for its list of destinations.
@@ -77,7 +72,7 @@ func (o *Owner) Runnable() bool {
 	switch {
 	case !o.working(), o.stopped != nil, o.head == o.pinned:
 		return false
-	case o.head >= o.window, o.round.effects >= maxRoundEffects, o.round.bytes >= o.roundBytes():
+	case o.round.full, o.head >= o.window, o.round.effects >= maxRoundEffects, o.round.bytes >= o.roundBytes():
 		return false
 	}
 	s := o.queue[o.head].state
@@ -149,11 +144,24 @@ func (o *Owner) handle(it *item) {
 		o.handleFailure(it, f)
 		return
 	}
+	if !it.lane.part.admits(effects) {
+		o.endBefore(s)
+		return
+	}
 	if it.state != nil {
 		o.touch(s, value)
 	}
 	o.addEffects(it.lane, effects)
 	o.pass(it)
+}
+
+// endBefore ends the round before the record that the handler has just applied to s. The next round runs it again.
+func (o *Owner) endBefore(s *State) {
+	if s.touched && !o.round.careful {
+		o.repeatCarefully()
+		return
+	}
+	s.Decoded, o.round.full = nil, true
 }
 
 // check returns why a record's state and effects cannot be committed, or nil.
@@ -166,6 +174,8 @@ func (o *Owner) check(it *item, state []byte, effects []Effect) *Failure {
 		reason = fmt.Sprintf("its %d effects exceed the limit of %d", len(effects), MaxRecordEffects)
 	case size > o.recordBytes():
 		reason = fmt.Sprintf("its state and effects of %d bytes exceed the limit of %d", size, o.recordBytes())
+	case !new(part).admits(effects):
+		reason = "its increments of a counter overflow 64 bits, or follow its own write of a value that is not a number"
 	default:
 		return nil
 	}
@@ -220,40 +230,11 @@ func (o *Owner) addEffects(l *lane, effects []Effect) {
 			at = len(p.batches)
 			p.index[id], p.batches = at, append(p.batches, pending{})
 		}
-		if !p.batches[at].combine(e) {
-			p.batches[at].add(e)
+		if p.batches[at].add(e) {
 			o.round.effects++
 			o.round.bytes += sizeOf(effects[i : i+1])
 		}
 	}
-}
-
-// combine adds an increment to the key's previous one, and reports whether it could.
-func (p *pending) combine(e *Effect) bool {
-	at, ok := p.counters[string(e.Key)]
-	if !ok {
-		return false
-	}
-	last := &p.effects[at]
-	sum := last.Delta + e.Delta
-	overflows := (sum > last.Delta) != (e.Delta > 0)
-	if last.Op != e.Op || last.TTL != e.TTL || overflows {
-		return false
-	}
-	last.Delta = sum
-	return true
-}
-
-func (p *pending) add(e *Effect) {
-	switch {
-	case e.Op == 0:
-		delete(p.counters, string(e.Key)) // a later increment must follow this write
-	case p.counters == nil:
-		p.counters = map[string]int{string(e.Key): len(p.effects)}
-	default:
-		p.counters[string(e.Key)] = len(p.effects)
-	}
-	p.effects = append(p.effects, *e)
 }
 
 // repeatCarefully undoes the open round. Only a careful round changes the states' values before it is sealed.
@@ -267,7 +248,7 @@ func (o *Owner) repeatCarefully() {
 		l.part = part{}
 	}
 	o.head, o.handled, o.stopped = 0, o.sealed, nil
-	o.round.effects, o.round.bytes, o.round.careful = 0, 0, true
+	o.round.effects, o.round.bytes, o.round.careful, o.round.full = 0, 0, true, false
 }
 
 // encodeStates encodes each state of the round once. If one fails or the round is too large, it changes nothing.

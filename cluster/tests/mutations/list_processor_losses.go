@@ -43,6 +43,33 @@ func processorLossRules() []mutation {
 			caught: by(core, "TestStateAheadOfACutInputBlocks"),
 		},
 		{
+			name: "infer-a-cut-from-expired-records",
+			why:  "An ordinary failover after expired records would block a processor.",
+			file: core + "/input.go",
+			old:  "case r.Offset < at.Offset:",
+			new:  "case true:",
+
+			caught: by(core, "TestBrokerDecidesOnACheckpointAfterExpiredRecords"),
+		},
+		{
+			name: "commit-increments-that-must-fail",
+			why:  "A destination would refuse a committed batch for ever.",
+			file: core + "/counters.go",
+			old:  "if t.after(e).invalid {",
+			new:  "if false {",
+
+			caught: by(core, "TestNoBatchHasAnIncrementThatMustFail"),
+		},
+		{
+			name: "delete-a-processor-without-marking-its-definition",
+			why:  "After an interrupted deletion, a processor would apply every record again.",
+			file: "client/process_operator.go",
+			old:  "deleting.Deleting = true",
+			new:  "deleting.Deleting = false",
+
+			caught: by("cluster/tests/processors", "TestInterruptedDeletionOnlyContinues"),
+		},
+		{
 			name: "let-a-resume-cover-other-mismatches",
 			why:  "A resume would accept a loss that the operator has not seen.",
 			file: core + "/block.go",

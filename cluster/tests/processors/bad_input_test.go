@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -43,6 +44,13 @@ func misbehave(c *client.Client) handler {
 			tx.Push(jobs, "k", "job", client.IfAbsent())
 		case "reserved":
 			tx.Add(c.Cache("vehicles"), wire.ProcessorPrefix+"definition", 1)
+		case "overflow":
+			tx.Add(c.Cache("revenue"), "total", math.MaxInt64)
+		case "text":
+			tx.Publish(c.StreamOf[string]("revenue"), "total", "text")
+			tx.Add(c.Cache("revenue"), "total", 1)
+		case "no cache":
+			tx.Add(c.Cache("invoices"), "total", 1)
 		case "missing":
 			tx.Push(c.QueueOf[string]("nowhere"), "", "job")
 		}
@@ -74,6 +82,9 @@ func badRecords() []badRecord {
 		note("long key", control.BlockedRecord, "key of 5000 bytes"),
 		note("condition", control.BlockedRecord, "condition"),
 		note("reserved", control.BlockedRecord, "reserved"),
+		note("overflow", control.BlockedRecord, "overflow"),
+		note("text", control.BlockedRecord, "not a number"),
+		note("no cache", control.BlockedHandler, "not a cache"),
 		note("fail", control.BlockedHandler, "the tariff service is down"),
 		note("panic", control.BlockedHandler, "panic: no tariff"),
 		note("missing", control.BlockedDestination, "nowhere"),

@@ -284,6 +284,11 @@ func (f *fleet) wantBilled() {
 	if !maps.Equal(invoices, wantInvoices) {
 		f.t.Errorf("got invoices %.600s, want %.600s", fmt.Sprint(invoices), fmt.Sprint(wantInvoices))
 	}
+	f.wantRevenue(total)
+}
+
+func (f *fleet) wantRevenue(total int64) {
+	f.t.Helper()
 	if got := f.revenue(); got != total {
 		f.t.Errorf("got a revenue of %d, want %d", got, total)
 	}
