@@ -63,9 +63,12 @@ func TestOnlyTheMarkOfADeletionFreesKeptProducers(t *testing.T) {
 	if last := lastAfter(f.log); last != 1 {
 		t.Errorf("after the cache's absence, the last sequence is %d", last)
 	}
+	if err := call(publish, &wire.Published{}); err != nil { // only a live producer's duplicate is acknowledged
+		t.Errorf("after the cache's absence, a duplicate: %v", err)
+	}
 	marked := state
 	marked.Deleted = true
-	if last := lastAfter(f.log, marked); last != 0 {
+	if last := lastAfter(f.log, marked); last != 1 {
 		t.Errorf("after the cache's deletion, the last sequence is %d", last)
 	}
 	if err := call(publish, &wire.Published{}); !errors.Is(err, code.OutOfOrder) {

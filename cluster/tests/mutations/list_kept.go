@@ -22,8 +22,8 @@ func keptProducerRules() []mutation {
 			name: "let-a-freed-kept-producer-repeat-its-first-batch",
 			why:  "A zombie would repeat a deleted processor's effects.",
 			file: table,
-			old:  "last, known && sequence <= v.value.Last.Sequence:",
-			new:  "last, sequence <= last:",
+			old:  "batch.Stored{Sequence: e.Last.Sequence, AppendTime",
+			new:  "batch.Stored{AppendTime",
 
 			caught: by(tests, "TestFreedKeptProducerRepeatsNoBatch"),
 		},

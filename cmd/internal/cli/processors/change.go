@@ -117,8 +117,8 @@ func (a *app) deleteCommand() *cobra.Command {
 		Use:   "delete CACHE",
 		Short: "Delete a processor and its position, and keep the states",
 		Long: `Delete the processor's checkpoints in CACHE, and its cursor in the input. Stop all its members first.
-The states stay. If the application starts again, it begins at the earliest record, and so counts
-records twice in those states and repeats their effects.`,
+The states stay, and no processor starts in CACHE until they are deleted. It then begins at the
+earliest record, and so repeats every effect.`,
 		Example: command.Examples("processor delete", "vehicles", "fleet/vehicles --yes"),
 	}, "deleted", control.Processor.Delete, func(doc *control.ProcessorDocument) string {
 		return fmt.Sprintf("deletes the position of processor %s, so that another start would process %s again", doc.Name, a.Conn.Shown(doc.Input))
