@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	jsonv2 "encoding/json/v2"
 	"errors"
+	"fmt"
 	"reflect"
 
 	"margay.dev/wire/code"
@@ -134,7 +135,30 @@ func validate[T any](v *T) error {
 	if p := reflect.ValueOf(target); p.Kind() == reflect.Pointer && p.IsNil() {
 		return nil
 	}
-	return checked.Validate()
+	if err := checked.Validate(); err != nil {
+		return validationError{err}
+	}
+	return nil
+}
+
+// validationError is the failure of a method Validate.
+type validationError struct{ error }
+
+func (e validationError) Unwrap() error { return e.error }
+
+// describeBadValue says which rule an [ErrBadValue] has broken, without quoting the value.
+func describeBadValue[T any](err error) string {
+	why := "its codec refuses it"
+	_, invalid := errors.AsType[validationError](err)
+	switch {
+	case invalid:
+		why = "it fails Validate"
+	case errors.Is(err, errTombstone):
+		why = errTombstone.Error()
+	case errors.Is(err, errNull):
+		why = errNull.Error()
+	}
+	return fmt.Sprintf("not a valid %v: %s", reflect.TypeFor[T](), why)
 }
 
 // badValue returns an [ErrBadValue]. Its message may quote the value.

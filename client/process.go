@@ -364,7 +364,7 @@ func (p *processor) copyPositions(ctx context.Context) {
 	}
 }
 
-func (p *processor) writeCursor(ctx context.Context, positions map[uint32]inputPosition) error {
+func (s *processorState) writeCursor(ctx context.Context, positions map[uint32]inputPosition) error {
 	var token position
 	for _, shard := range slices.Sorted(maps.Keys(positions)) {
 		if at := positions[shard]; len(token.shards) == 0 || at.log == token.log { // the input may just have been recreated
@@ -375,5 +375,5 @@ func (p *processor) writeCursor(ctx context.Context, positions map[uint32]inputP
 		return nil
 	}
 	// The smallest buffer limits what the brokers send to the commit's brief subscription.
-	return p.c.CommitCursor(ctx, p.definition.Input, p.cursor(), token.String(), ReceiveBuffer(1))
+	return s.c.CommitCursor(ctx, s.definition.Input, s.cursor(), token.String(), ReceiveBuffer(1))
 }

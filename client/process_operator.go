@@ -228,7 +228,7 @@ func (hook) ResetProcessor(ctx context.Context, c *Client, state string) error {
 	if err := s.define(ctx, next); err != nil {
 		return partlyApplied(err)
 	}
-	s.deleteCursor(ctx) // it cannot move back
+	s.rewindCursor(ctx)
 	return orNil(partlyApplied(inWaves(len(owners), func(i int) *Error {
 		owners[i].Rewind(next)
 		return s.drive(ctx, owners[i])
@@ -302,6 +302,18 @@ func (s *processorState) forgetProducers(ctx context.Context, owners []*process.
 		}
 	}
 	return nil
+}
+
+// rewindCursor moves the cursor to the definition's start, so that the lag shows while no member runs.
+func (s *processorState) rewindCursor(ctx context.Context) {
+	s.deleteCursor(ctx) // it cannot move back
+	starts := map[uint32]inputPosition{}
+	for shard := range uint32(len(s.definition.Starts)) {
+		starts[shard] = inputPosition{s.definition.InputID, s.definition.First(shard).Position}
+	}
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
+	_ = s.writeCursor(ctx, starts) // the first member writes it again
 }
 
 // deleteCursor only logs a failure, because the cursor does no more than show a lag.

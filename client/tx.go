@@ -179,13 +179,13 @@ func (h *processHandler[T, S]) Handle(r *process.Record, s *process.State) (_ []
 	defer recoverAsFailure(&failure)
 	tx := h.begin(r)
 	if err := h.input.decode(r.Value, &h.value); err != nil {
-		return nil, &process.Failure{Cause: process.CauseRecord, Reason: fmt.Sprintf("its value is not a valid %v", reflect.TypeFor[T]()), Err: err}
+		return nil, &process.Failure{Cause: process.CauseRecord, Reason: "its value is " + describeBadValue[T](err), Err: err}
 	}
 	if s.Decoded == nil {
 		decoded := &decodedState[S]{absent: s.Value == nil}
 		if !decoded.absent {
 			if err := h.state.decode(s.Value, &decoded.value); err != nil {
-				return nil, &process.Failure{Cause: process.CauseState, Reason: fmt.Sprintf("the stored state of its key is not a valid %v", reflect.TypeFor[S]()), Err: err}
+				return nil, &process.Failure{Cause: process.CauseState, Reason: "the stored state of its key is " + describeBadValue[S](err), Err: err}
 			}
 		}
 		s.Decoded = decoded
@@ -226,7 +226,7 @@ func (h *processHandler[T, S]) Encode(s *process.State) (_ []byte, failure *proc
 	}
 	value, err := h.state.encode(&decoded.value)
 	if err != nil {
-		return nil, &process.Failure{Cause: process.CauseHandler, Reason: fmt.Sprintf("the handler has left a state that is not a valid %v", reflect.TypeFor[S]()), Err: err}
+		return nil, &process.Failure{Cause: process.CauseHandler, Reason: "the handler has left a state that is " + describeBadValue[S](err), Err: err}
 	}
 	return value, nil
 }

@@ -23,6 +23,7 @@ import (
 
 	"margay.dev/bench/internal/program"
 	"margay.dev/client"
+	"margay.dev/wire/control"
 )
 
 func main() { program.Main("interfaces", run) }
@@ -41,6 +42,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	fs := program.Flags("interfaces", errOut)
 	feature := fs.String("feature", "", "what to measure, such as put")
 	file := fs.String("values", "", "file with one batch of values, one on each line")
+	contextFile := fs.String("context", "", "the node's context file")
 	fs.StringVar(&w.log, "log", "", "name of the stream, cache or queue")
 	fs.IntVar(&w.count, "count", 1, "records or operations")
 	fs.IntVar(&w.width, "width", 1, "operations in flight")
@@ -52,7 +54,11 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 		return err
 	}
 	w.values = bytes.Split(lines, []byte("\n"))
-	if w.c, err = client.ConnectDefault(ctx); err != nil {
+	k, err := control.LoadContext(*contextFile)
+	if err != nil {
+		return err
+	}
+	if w.c, err = client.Internal.Connect(ctx, "", client.WithContext(*k)); err != nil {
 		return err
 	}
 	defer w.c.Close()

@@ -52,7 +52,7 @@ type measurement struct {
 	options
 	system system
 	local  *local.Cluster // nil if another program has started the cluster
-	totals ledger         // of the output that was read
+	totals ledger         // sums of the output that was read
 }
 
 // checkEvery is the interval at which a backlog's progress is checked, and so the precision of its time.

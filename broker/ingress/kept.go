@@ -35,12 +35,19 @@ func (l *lane) checkKept(m *router.Map, f *wire.Publish, b batch.Batch) error {
 	return l.mayUseKept(m, f.Kept.State)
 }
 
-// keptRequest reads or frees kept producers. It needs no grant on the shard's log, so that a processor can be
-// deleted after it has lost one.
+// keptRequest reads or frees kept producers. In the state's tenant, it needs no grant on the shard's log, so that a
+// processor can be deleted after it has lost one. The token may be of another tenant, as an operator's is.
 func (l *lane) keptRequest(ctx context.Context, f *wire.KeptRequest) (wire.Frame, error) {
 	m := l.conn.srv.cfg.Table.Load()
-	if info := logOf(m, f.Log); info == nil || info.Tenant != l.conn.claims.Load().Tenant {
+	rl, found := m.ByID(router.LogID(f.Log))
+	state, output := logOf(m, f.Producer.State), logOf(m, f.Log)
+	if output == nil {
 		return nil, l.conn.unknownLog(m)
+	}
+	if state == nil || state.Tenant != output.Tenant {
+		if err := l.mayLookup(rl, found); err != nil {
+			return nil, err
+		}
 	}
 	if err := l.mayUseKept(m, f.Producer.State); err != nil {
 		return nil, err

@@ -43,6 +43,28 @@ func TestKeptPublishNeedsBothGrantsAndItsOwnID(t *testing.T) {
 	}
 }
 
+func TestKeptRequestDependsOnGrantsAndNotOnTheTokensTenant(t *testing.T) {
+	f, state, kept := startWithState(t)
+	foreign := hosttest.Log(func(l *control.Log) { l.Tenant, l.Namespace, l.Name = "other", "default", "orders" })
+	f.rig.Plane.Set(f.log, state, foreign)
+	f.rig.Shard(foreign.ID, 0)
+	for _, tc := range []struct {
+		token   string
+		output  control.Log
+		allowed bool
+	}{
+		{"operators write:default/default/state", f.log, true},
+		{"default read:default/default/state", f.log, false},
+		{"default write:default/default/state", foreign, false},
+		{"default write:default/default/state publish:other/default/orders", foreign, true},
+	} {
+		err := f.as(tc.token)(&wire.KeptRequest{Log: tc.output.ID, Producer: kept}, &wire.ProducerLast{})
+		if (err == nil) != tc.allowed {
+			t.Errorf("%s in tenant %s: %v", tc.token, tc.output.Tenant, err)
+		}
+	}
+}
+
 func TestOnlyTheMarkOfADeletionFreesKeptProducers(t *testing.T) {
 	f, state, kept := startWithState(t)
 	call := f.as("default *:*")

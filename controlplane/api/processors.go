@@ -68,7 +68,7 @@ func adviceOn(cause string) (remedy, loss string) {
 	const skipsRecord = "skips the record, which then changes no state and has no effects"
 	switch cause {
 	case control.BlockedRecord:
-		return "deploy a version that accepts the record, or one with RejectTo", skipsRecord
+		return "deploy a version that accepts the record, or one with RejectTo; `margay sub INPUT --shard SHARD --from OFFSET --count 1` prints it", skipsRecord
 	case control.BlockedHandler:
 		return "repair what the handler needs, or deploy a corrected one", skipsRecord
 	case control.BlockedState:
@@ -82,11 +82,11 @@ func adviceOn(cause string) (remedy, loss string) {
 	case control.BlockedRecreated:
 		return "", "continues at the start of the new input, without the old one's unprocessed records"
 	case control.BlockedDiverged:
-		return "", "accepts that effects in the destination may be missing or repeated"
+		return "reset the processor, and give it new destinations", "accepts that effects in the destination may be missing or repeated"
 	case control.BlockedInput:
 		return "create the input, or give the application the grant subscribe on it", ""
 	case control.BlockedCommit, control.BlockedEffects:
-		return "raise the limit, add the grant or correct the value that the reason names", ""
+		return "free disk space, drain the full queue, raise the limit, add the grant or correct the value, as the reason requires", ""
 	case control.BlockedReset:
 		return "stop the members, and repeat the reset or the deletion", ""
 	}

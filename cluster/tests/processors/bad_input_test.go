@@ -70,9 +70,9 @@ func note(text, cause, reason string) badRecord {
 
 func badRecords() []badRecord {
 	return []badRecord{
-		{"undecodable", "van-0", []byte(`{"Cents":12345.678}`), control.BlockedRecord, "not a valid processors_test.trip"},
-		{"null", "van-0", []byte("null"), control.BlockedRecord, "not a valid"},
-		{"tombstone", "van-0", nil, control.BlockedRecord, "not a valid"},
+		{"undecodable", "van-0", []byte(`{"Cents":12345.678}`), control.BlockedRecord, "not a valid processors_test.trip: its codec refuses it"},
+		{"null", "van-0", []byte("null"), control.BlockedRecord, "it is null"},
+		{"tombstone", "van-0", nil, control.BlockedRecord, "it is a tombstone"},
 		{"no key", "", []byte("{}"), control.BlockedRecord, "key is missing"},
 		{"reserved key", wire.ProcessorPrefix + "definition", []byte("{}"), control.BlockedRecord, "reserved"},
 		note("reject", control.BlockedRecord, "rejected it: no such depot"),

@@ -49,6 +49,9 @@ func TestResetRebuildsTheStates(t *testing.T) {
 		if doc, states := must(f.describe())(t), len(f.states()); doc.Lag != 1500 || states != 0 {
 			t.Errorf("got a lag of %d and %d states after the reset", doc.Lag, states)
 		}
+		if cursors := must(f.c.Cursors(ctx, "trips"))(t); len(cursors) != 2 || cursors[0].Offset+cursors[1].Offset != 0 {
+			t.Errorf("got the cursors %v after the reset, want one at the start of each shard", cursors)
+		}
 		f.start(nil)
 		f.awaitIdle()
 		for key, v := range f.states() {

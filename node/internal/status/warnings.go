@@ -49,7 +49,7 @@ func dedupWarnings(node string, crowded int64) []control.StatusWarning {
 // neither the node nor the shards, so that a cluster's status has one warning for each processor.
 func processorWarnings(blocked map[string]string) (warnings []control.StatusWarning) {
 	for _, cache := range slices.Sorted(maps.Keys(blocked)) {
-		reason := fmt.Sprintf("processor %s of %s is blocked; `margay processor info %[2]s` shows the record and the reason", blocked[cache], cache)
+		reason := fmt.Sprintf("processor %s of %s is blocked; `margay processor info %[2]s` shows the offset and the reason", blocked[cache], cache)
 		warnings = append(warnings, control.StatusWarning{Name: control.WarningProcessorBlocked, Log: cache, Reason: reason})
 	}
 	return warnings

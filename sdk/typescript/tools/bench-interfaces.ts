@@ -131,7 +131,7 @@ async function measure({ size, bytes, records, keys, batch }: Input) {
     const run = async (program: string, ...first: string[]) =>
       Number((await execute(program, [...first, ...args])).text);
     return [
-      [`${feature} Go`, count, () => run(flags.go)],
+      [`${feature} Go`, count, () => run(flags.go, `--context=${server.context}`)],
       [`${feature} Python`, count, () => run(flags.python, pythonDriver)],
     ];
   };
