@@ -148,7 +148,7 @@ func (e validationError) Unwrap() error { return e.error }
 
 // describeBadValue says which rule an [ErrBadValue] has broken, without quoting the value.
 func describeBadValue[T any](err error) string {
-	why := "its codec refuses it"
+	why := "it does not decode, as JSON or with the handle's codec"
 	_, invalid := errors.AsType[validationError](err)
 	switch {
 	case invalid:

@@ -20,7 +20,8 @@ import (
 // state is committed, and only if the handler returns nil. A Tx is not safe for concurrent use, and must not be
 // used after the handler has returned.
 //
-// Its methods return no errors. If an effect is invalid or its log is missing, the record fails after the
+// Its methods take handles of the processor's own [Client], and return no errors.
+// If an effect is invalid or its log is missing, the record fails after the
 // handler has returned. A record may have 1,000 effects. Together with its state, they may have 4 MiB.
 type Tx struct {
 	c      *Client // nil without a broker
@@ -226,7 +227,7 @@ func (h *processHandler[T, S]) Encode(s *process.State) (_ []byte, failure *proc
 	}
 	value, err := h.state.encode(&decoded.value)
 	if err != nil {
-		return nil, &process.Failure{Cause: process.CauseHandler, Reason: "the handler has left a state that is " + describeBadValue[S](err), Err: err}
+		return nil, &process.Failure{Cause: process.CauseHandler, Reason: fmt.Sprintf("the handler has left a state that is not a valid %v", reflect.TypeFor[S]()), Err: err}
 	}
 	return value, nil
 }

@@ -31,10 +31,7 @@ func (n *Node) AwaitIdle(queue, group string) *client.GroupInfo {
 	n.t.Helper()
 	c := n.Connect()
 	defer c.Close()
-	stall := realStall
-	if inVirtualTime() {
-		stall = virtualStall
-	}
+	stall := stallLimit()
 	var finished uint64
 	for progressed := time.Now(); ; {
 		info, busy := checkIdle(c.Queue(queue), group)
@@ -51,6 +48,13 @@ func (n *Node) AwaitIdle(queue, group string) *client.GroupInfo {
 		}
 		time.Sleep(max(5*time.Millisecond, waited/10)) // each poll costs CPU time, also in virtual time
 	}
+}
+
+func stallLimit() time.Duration {
+	if inVirtualTime() {
+		return virtualStall
+	}
+	return realStall
 }
 
 // checkIdle returns the reason why a group is not idle, or nil. It also returns the counts, if it has read them.

@@ -57,7 +57,7 @@ func TestTrapsCountOnlyAProcessorsWork(t *testing.T) {
 		commit.Continue()
 		effect.Unknown()
 		publish(4)
-		time.Sleep(time.Minute)
+		n.AwaitProcessor("state")
 		if got := audited(t, n); !slices.Equal(got, []string{"1", "3", "7"}) {
 			t.Errorf("got the sums %q, want 1, 3 and 7", got)
 		}

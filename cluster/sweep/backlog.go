@@ -62,8 +62,8 @@ func describeReader(r tap.Reader) string {
 	if r.Kind == control.ConsumerKafka {
 		return "the Kafka group " + r.Name
 	}
-	if name, ok := r.Processor(); ok {
-		return "the processor " + name
+	if r.Kind == control.ConsumerProcessor {
+		return "the processor " + r.Name
 	}
 	return fmt.Sprintf("the %s %s of %s", r.Kind, r.Name, r.Log)
 }
@@ -119,8 +119,7 @@ func (g gauge) measure(ctx context.Context, readers []tap.Reader) (b backlog, er
 		}
 		// A Kafka group is listed only once it has committed, or while it has partitions.
 		// A processor is listed only once it has copied its position.
-		_, processor := r.Processor()
-		unlisted := !listed && (r.Kind == control.ConsumerKafka || processor)
+		unlisted := !listed && (r.Kind == control.ConsumerKafka || r.Kind == control.ConsumerProcessor)
 		if lag > 0 || unlisted {
 			b.lags[r] = lag
 		}

@@ -2,7 +2,10 @@
 
 package sweep_test
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestVerdictsOnWaysToCountOnce(t *testing.T) {
 	t.Parallel()
@@ -60,6 +63,9 @@ func TestVerdictsOnWaysToCountOnce(t *testing.T) {
 			cmd.Args[len(cmd.Args)-1] = `for v in 1 2 3; do "$M" pub in $v --key k || exit; done` // the test
 			output, _ := cmd.CombinedOutput()                                                     // the output has the verdicts
 			expectTexts(t, string(output), c.want...)
+			if strings.Contains(string(output), "its lag fails no trial") {
+				t.Errorf("the sweep has not seen the application catch up:\n%s", output)
+			}
 		})
 	}
 }

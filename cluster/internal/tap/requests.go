@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"margay.dev/wire"
@@ -98,7 +99,7 @@ func (r *relay) noteReader(f frame) {
 	default:
 		return
 	}
-	_, processor := reader.Processor()
+	processor := strings.HasPrefix(subscribe.Durable, control.ProcessorCursorPrefix)
 	r.mu.Lock()
 	r.reads = reading{log: log, processor: processor}
 	r.mu.Unlock()

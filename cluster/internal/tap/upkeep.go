@@ -24,11 +24,5 @@ func processorOf(key []byte) Reader {
 	if !isMember {
 		return Reader{}
 	}
-	return Reader{Kind: control.ConsumerSubscription, Name: control.ProcessorCursorPrefix + name}
-}
-
-// Processor returns the name of the processor that the reader stands for, if it does.
-func (r Reader) Processor() (name string, ok bool) {
-	name, ok = strings.CutPrefix(r.Name, control.ProcessorCursorPrefix)
-	return name, ok && r.Kind == control.ConsumerSubscription
+	return Reader{Kind: control.ConsumerProcessor, Name: name}
 }

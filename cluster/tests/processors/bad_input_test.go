@@ -70,7 +70,7 @@ func note(text, cause, reason string) badRecord {
 
 func badRecords() []badRecord {
 	return []badRecord{
-		{"undecodable", "van-0", []byte(`{"Cents":12345.678}`), control.BlockedRecord, "not a valid processors_test.trip: its codec refuses it"},
+		{"undecodable", "van-0", []byte(`{"Cents":12345.678}`), control.BlockedRecord, "not a valid processors_test.trip: it does not decode"},
 		{"null", "van-0", []byte("null"), control.BlockedRecord, "it is null"},
 		{"tombstone", "van-0", nil, control.BlockedRecord, "it is a tombstone"},
 		{"no key", "", []byte("{}"), control.BlockedRecord, "key is missing"},
