@@ -137,12 +137,12 @@ func (c *Client) measure(ctx context.Context, name string) (batch.LogID, []Offse
 	return info.ID, offsets, holes, nil
 }
 
-// ResumeProcessor accepts the loss behind the present blocks of the given input shards, or of all blocked ones
-// if none is given. An owner passes a block only if it meets exactly that one again. If a shard is not blocked,
+// ResumeProcessor accepts the loss behind the blocks at the given positions, or behind all if none is given.
+// An owner passes a block only if it meets exactly that one again. If a shard is not blocked at its position,
 // or only a repair can end its block, nothing changes and the error is [ErrConflict].
 //
 // If the processor has members, the call waits a few seconds for them to pass the blocks.
-func (hook) ResumeProcessor(ctx context.Context, c *Client, state string, shards ...uint32) error {
+func (hook) ResumeProcessor(ctx context.Context, c *Client, state string, at ...control.ProcessorPosition) error {
 	s, err := openProcessor(ctx, c, state)
 	if err != nil {
 		return err
@@ -151,22 +151,29 @@ func (hook) ResumeProcessor(ctx context.Context, c *Client, state string, shards
 	if err != nil {
 		return err
 	}
-	if len(shards) == 0 {
-		shards = slices.DeleteFunc(firstShards(k.shards), func(shard uint32) bool { return k.entries[s.keys().Blocked(shard)].Version == 0 })
+	if len(at) == 0 {
+		for shard := range uint32(k.shards) {
+			if e, ok := k.entries[s.keys().Blocked(shard)]; ok {
+				at = append(at, control.ProcessorPosition{Shard: shard, Offset: process.DecodeBlock(e.Value).Offset})
+			}
+		}
 	}
-	if len(shards) == 0 {
+	if len(at) == 0 {
 		return code.New(code.Conflict, "resume the processor of %s: no shard is blocked", state)
 	}
 	var writes []process.Write
-	for _, shard := range slices.Compact(slices.Sorted(slices.Values(shards))) {
-		e, ok := k.entries[s.keys().Blocked(shard)]
-		if !ok {
-			return code.New(code.Conflict, "resume the processor of %s: shard %d is not blocked", state, shard)
+	for i, p := range at {
+		if slices.Contains(at[:i], p) {
+			continue
 		}
+		e, ok := k.entries[s.keys().Blocked(p.Shard)]
 		b := process.DecodeBlock(e.Value)
+		if !ok || b.Offset != p.Offset { // otherwise a repeated request would skip the next bad record too
+			return code.New(code.Conflict, "resume the processor of %s: shard %d is not blocked at offset %d", state, p.Shard, p.Offset)
+		}
 		value, ok := b.Accept()
 		if !ok {
-			return code.New(code.Conflict, "resume the processor of %s: shard %d continues by itself once its cause is repaired: %s", state, shard, b.Reason)
+			return code.New(code.Conflict, "resume the processor of %s: shard %d continues by itself once its cause is repaired: %s", state, p.Shard, b.Reason)
 		}
 		writes = append(writes, process.Write{Key: e.Key, Value: value, Conditional: true, Version: e.Version, Generation: e.Generation, Reserved: true})
 	}
@@ -336,20 +343,27 @@ func (s *processorState) fence(ctx context.Context, shards int) ([]*process.Owne
 			s.cache.name, k.members[0].Name, len(k.members), memberLease)
 	}
 	owners := make([]*process.Owner, max(shards, k.shards, 1))
-	return owners, orNil(inWaves(len(owners), func(shard int) *Error {
+	failure := inWaves(len(owners), func(shard int) *Error {
 		for retry := s.c.backoff(); ; {
 			o := process.NewResetter(s.config(s.definition, s.definition.InputID, uint32(shard)))
 			owners[shard] = o
 			err := s.drive(ctx, o)
 			// Without an error of its own, a restart follows a correction of the checkpoints.
 			if end := o.Ended(); end == nil || end.Kind != process.Restart || end.Err != nil || !wait.Sleep(ctx, retry.Next()) {
-				return partlyApplied(err)
+				return err
 			}
 		}
-	}))
+	})
+	if failure == nil {
+		failure = inWaves(len(owners), func(shard int) *Error {
+			owners[shard].Fence()
+			return s.drive(ctx, owners[shard])
+		})
+	}
+	return owners, orNil(partlyApplied(failure))
 }
 
-// drive performs a resetter's actions until it has none. The error is nil if it is fenced or has completed.
+// drive performs a resetter's actions until it has none. The error is nil if it is idle or has completed.
 func (s *processorState) drive(ctx context.Context, o *process.Owner) *Error {
 	for actions := o.Actions(); len(actions) > 0; actions = o.Actions() {
 		results := make([]process.Result, len(actions))
@@ -362,7 +376,7 @@ func (s *processorState) drive(ctx context.Context, o *process.Owner) *Error {
 		}
 	}
 	switch end := o.Ended(); {
-	case o.Fenced(), end.Kind == process.Closed:
+	case o.Idle(), end.Kind == process.Closed:
 		return nil
 	case end.Block.Cause == process.CauseDiverged:
 		return code.New(code.Conflict, "change the processor of %s: %s: to accept missing or repeated effects, "+

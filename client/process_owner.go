@@ -223,6 +223,12 @@ func (r *ownerRun) start(ctx context.Context, action process.Action) {
 		}
 		r.slots <- struct{}{} // every holder returns soon after ctx has ended
 		result := r.p.perform(ctx, r.log, action)
+		// The checkpoints may be a later processor's, whose effects this one's producers would store again.
+		if a, ok := action.(*process.Read); ok && result.Outcome == process.OK && process.IsReserved([]byte(a.Keys[0])) {
+			if _, err := r.p.currentDefinition(ctx); err != nil {
+				result = process.Result{Outcome: process.Unknown, Err: err}
+			}
+		}
 		<-r.slots
 		done(result)
 	})

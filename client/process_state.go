@@ -52,10 +52,19 @@ func (s *processorState) open(ctx context.Context, cache *Cache) (err *Error) {
 
 func (s *processorState) readDefinition(ctx context.Context) (d process.Definition, _ process.Entry, _ *Error) {
 	e, err := s.getOne(ctx, process.DefinitionKey)
-	if err == nil && e.Version != 0 && json.Unmarshal(e.Value, &d) != nil {
+	if err == nil && e.Version != 0 && (json.Unmarshal(e.Value, &d) != nil || !isPlausible(&d)) {
 		err = code.New(code.BadRequest, "key %s of %s is not a processor's definition", process.DefinitionKey, s.cache.name)
 	}
 	return d, e, err
+}
+
+// isPlausible checks a stored definition. Any writer of the cache can forge one, and control planes show it.
+func isPlausible(d *process.Definition) bool {
+	if d.Name == "" { // a deleted processor
+		return d.Input == "" && len(d.Starts) == 0
+	}
+	_, _, _, err := control.SplitName(d.Input, "", "")
+	return err == nil && wire.ValidName(d.Name) && len(d.Starts) <= wire.MaxPlacementShards
 }
 
 // definitionFromEarliest returns a definition that starts at the input's earliest records.

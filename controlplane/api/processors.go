@@ -82,7 +82,7 @@ func adviceOn(cause string) (remedy, loss string) {
 	case control.BlockedRecreated:
 		return "", "continues at the start of the new input, without the old one's unprocessed records"
 	case control.BlockedDiverged:
-		return "reset the processor, and give it new destinations", "accepts that effects in the destination may be missing or repeated"
+		return "to rebuild the results, accept the loss, reset the processor, and give it new destinations", "accepts that effects in the destination may be missing or repeated"
 	case control.BlockedInput:
 		return "create the input, or give the application the grant subscribe on it", ""
 	case control.BlockedCommit, control.BlockedEffects:
@@ -97,44 +97,17 @@ func (d dataRoutes) resumeProcessor(ctx context.Context, in *resumeProcessorInpu
 	if !in.Body.AcceptLoss {
 		return nil, code.New(code.BadRequest, `a resume skips records or effects permanently: confirm with "accept_loss": true`)
 	}
+	if len(in.Body.Blocks) == 0 { // the client would take that for all shards
+		return nil, code.New(code.BadRequest, `"blocks" is empty: list the blocks to pass`)
+	}
 	var positions []string
 	for _, b := range in.Body.Blocks {
 		positions = append(positions, fmt.Sprintf("%d/%d", b.Shard, b.Offset))
 	}
 	of(ctx).note("blocks", strings.Join(positions, ","))
 	return nil, d.changeProcessor(ctx, &in.LogInput, func(ctx context.Context, c *client.Client, state string) error {
-		doc, err := describeProcessor(ctx, c, state)
-		if err != nil {
-			return err
-		}
-		shards, err := shardsToResume(&doc, in.Body.Blocks)
-		if err != nil {
-			return err
-		}
-		return client.Internal.ResumeProcessor(ctx, c, state, shards...)
+		return client.Internal.ResumeProcessor(ctx, c, state, in.Body.Blocks...)
 	})
-}
-
-// shardsToResume fails unless each position is that of a block which a resume can pass. So a repeated
-// request does not skip the next bad record too.
-func shardsToResume(doc *control.ProcessorDocument, positions []control.ProcessorPosition) ([]uint32, error) {
-	if len(positions) == 0 { // the client would take that for all shards
-		return nil, code.New(code.BadRequest, `"blocks" is empty: list the blocks to pass`)
-	}
-	var shards []uint32
-	blocked := doc.Blocked()
-	for _, p := range positions {
-		i := slices.IndexFunc(blocked, func(s control.ProcessorShard) bool { return s.Shard == p.Shard && s.Blocked.Offset == p.Offset })
-		if i < 0 {
-			return nil, code.New(code.Conflict, "resume processor %s: shard %d is not blocked at offset %d", doc.Name, p.Shard, p.Offset)
-		}
-		if b := blocked[i].Blocked; b.Loss == "" {
-			return nil, code.New(code.Conflict, "resume processor %s: the block of shard %d (%s) cannot be passed: %s", doc.Name, p.Shard, b.Cause, b.Remedy)
-		}
-		shards = append(shards, p.Shard)
-	}
-	slices.Sort(shards)
-	return slices.Compact(shards), nil
 }
 
 func (d dataRoutes) changeProcessor(ctx context.Context, in *LogInput, call processorCall) error {
@@ -171,15 +144,24 @@ func grantsToDescribe(claims *token.Claims) []token.Grant {
 	return grants
 }
 
-// grantsToChange is like [grantsToDescribe], and adds writing the state. It drops the grants outside the
-// state's tenant, or a tenant could forge pending effects that an operator's reset stores in another.
-// The default tenant holds the operators' keys, whose processors may span tenants.
+// grantsToChange is like [grantsToDescribe], and adds writing the state. It keeps no grant to write outside the
+// state's tenant, or the cache's writer could forge pending effects that an operator's reset stores in another.
+// The default tenant holds the operators' keys, whose processors may span tenants, so it can still read and manage those.
 func grantsToChange(claims *token.Claims, state string) []token.Grant {
 	tenant, _, _ := strings.Cut(state, "/")
 	grants := []token.Grant{{Actions: []token.Action{token.Read, token.Write}, Resource: state}}
 	for _, g := range grantsToDescribe(claims) {
+		if tenant == control.DefaultTenant {
+			for _, a := range []token.Action{token.Subscribe, token.Manage} {
+				if slices.Contains(g.Actions, a) || slices.Contains(g.Actions, token.Any) {
+					reads := g
+					reads.Actions = []token.Action{a}
+					grants = append(grants, reads)
+				}
+			}
+		}
 		switch owner, rest, _ := strings.Cut(g.Resource, "/"); {
-		case tenant == control.DefaultTenant, owner == tenant:
+		case owner == tenant:
 			grants = append(grants, g)
 		case owner == "*":
 			g.Resource = tenant + "/" + cmp.Or(rest, "*/*") // a lone * is every log

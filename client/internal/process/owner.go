@@ -56,7 +56,6 @@ const (
 	creating               // missing checkpoints are being created
 	verifying              // stored effects are being sent, and sequences compared
 	running
-	fenced // a reset has marked the checkpoints
 )
 
 // lane is an input shard's progress in one state shard.
@@ -180,7 +179,7 @@ func (o *Owner) proceed() bool {
 		o.phase = verifying
 		o.verify()
 	case o.resets:
-		return o.fence()
+		return false // the operator's call takes the next step
 	case o.phase == verifying:
 		o.begin()
 	default:

@@ -233,6 +233,8 @@ func TestInterruptedResetBlocks(t *testing.T) {
 	zombie, _ := w.run()
 	delayed := NewResetter(w.cfg)
 	w.drive(delayed)
+	delayed.Fence()
+	w.drive(delayed)
 	delayed.DeleteStates([]string{"0"})
 	w.drive(delayed)
 	w.wantBlock(CauseReset)
@@ -241,6 +243,8 @@ func TestInterruptedResetBlocks(t *testing.T) {
 		t.Errorf("got %+v for an earlier owner, want a restart", end)
 	}
 	o := NewResetter(w.cfg)
+	w.drive(o)
+	o.Fence()
 	w.drive(o)
 	o.DeleteStates(slices.Collect(maps.Keys(w.cache)))
 	w.drive(o)

@@ -6,10 +6,11 @@ import "slices"
 
 // NewResetter returns an owner for a reset or a deletion, which reads no input. An operator's call takes these steps:
 //
-//  1. Run a resetter for every input shard until [Owner.Fenced]. It applies the pending effects, and marks its
-//     checkpoints. That fences the members, and blocks the shard if the call is interrupted.
-//  2. For a reset, call [Owner.DeleteStates] of any one of them for all states.
-//  3. Call [Owner.Rewind] or [Owner.Remove] of each, and run it until it has ended.
+//  1. Run a resetter for every input shard until it is [Owner.Idle]. It applies the pending effects. If any of them
+//     fails, the other shards can still run.
+//  2. Call [Owner.Fence] of each, and run it again.
+//  3. For a reset, call [Owner.DeleteStates] of any one of them for all states.
+//  4. Call [Owner.Rewind] or [Owner.Remove] of each, and run it until it has ended.
 //
 // If a resetter ends with [Restart] in step 1, start another. Any other early end fails the call. A resetter
 // records and passes blocks as a member does, so a resume works without members.
@@ -19,23 +20,19 @@ func NewResetter(cfg Config) *Owner {
 	return o
 }
 
-// fence is [Owner.proceed] for a resetter whose effects are stored.
-func (o *Owner) fence() bool {
-	if o.phase == fenced {
-		return false
-	}
-	o.phase = fenced
+// Fence marks the checkpoints of an idle resetter. That fences the members, and blocks the shard if the call is
+// interrupted.
+func (o *Owner) Fence() {
 	for _, l := range o.lanes {
 		next := l.stored
 		next.Resetting = true
 		o.commit(l, next, nil, nil)
 	}
-	return true
 }
 
-// Fenced reports whether a resetter is ready for its next step.
-func (o *Owner) Fenced() bool {
-	return o.phase == fenced && o.waiting == 0 && o.outcome == nil && o.refusal == nil
+// Idle reports whether a resetter is ready for its next step.
+func (o *Owner) Idle() bool {
+	return o.phase == verifying && o.waiting == 0 && o.outcome == nil && o.refusal == nil
 }
 
 // Destinations returns the shards in which the input shard has kept producers.

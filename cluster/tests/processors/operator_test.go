@@ -33,6 +33,8 @@ func TestResumePassesOnlyTheBlockThatIsShown(t *testing.T) {
 		if s := f.awaitBlock(control.BlockedRecord); s.Blocked.Offset != second.Offset || s.Blocked.Accepted {
 			t.Errorf("got %+v, want a new block at offset %d", s.Blocked, second.Offset)
 		}
+		repeated := client.Internal.ResumeProcessor(t.Context(), f.c, "vehicles", control.ProcessorPosition{Offset: second.Offset - 1})
+		wantError(t, repeated, client.ErrConflict, "not blocked at offset")
 	})
 }
 
@@ -227,7 +229,7 @@ func TestStateFromBeforeADeletionIsExactOrBlocks(t *testing.T) {
 
 func TestResetAndDeleteRepeatEffectsOnlyAfterAResume(t *testing.T) {
 	for _, change := range []func(context.Context, *client.Client, string) error{client.Internal.ResetProcessor, client.Internal.DeleteProcessor} {
-		withFleet(t, oneShard, func(t *testing.T, f *fleet) {
+		withFleet(t, shards{2, 1, 1}, func(t *testing.T, f *fleet) {
 			ctx, revenue := t.Context(), f.c.Cache("revenue")
 			must(revenue.Put(ctx, "total", []byte("junk")))(t) // keeps the effects pending
 			f.drive(1, 1)
@@ -241,10 +243,28 @@ func TestResetAndDeleteRepeatEffectsOnlyAfterAResume(t *testing.T) {
 			restore()
 			wantError(t, change(ctx, f.c, "vehicles"), client.ErrConflict, "--accept-loss")
 			f.awaitBlock(control.BlockedDiverged)
+			in = f.start(nil)
+			time.Sleep(10 * time.Second)
+			f.awaitBlock(control.BlockedDiverged) // the refusal has not blocked the other shard
+			ok(t, in.stop())
 			f.wantRevenue(3)
-			ok(t, f.resume(0))
+			ok(t, f.resume())
 			ok(t, change(ctx, f.c, "vehicles"))
 			f.wantRevenue(4) // the first trip's cent is repeated
 		})
 	}
+}
+
+func TestForgedDefinitionIsRefused(t *testing.T) {
+	withFleet(t, oneShard, func(t *testing.T, f *fleet) {
+		for _, definition := range []string{
+			`{"name": "a\u001b[2J", "input": "default/default/trips"}`,
+			`{"name": "billing", "input": "default/default/\u001b[2J"}`,
+			`{"name": "billing", "input": "default/default/trips", "starts": [0` + strings.Repeat(",0", 100_000) + `]}`,
+		} {
+			must(f.c.Cache("vehicles").Put(t.Context(), "margay-processor/definition", []byte(definition)))(t)
+			_, err := f.describe()
+			wantError(t, err, client.ErrBadRequest, "not a processor's definition")
+		}
+	})
 }

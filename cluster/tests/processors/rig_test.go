@@ -209,8 +209,17 @@ func (f *fleet) awaitBlock(cause string) (shard control.ProcessorShard) {
 	return shard
 }
 
+// resume accepts the present blocks of some shards, or of all.
 func (f *fleet) resume(shards ...uint32) error {
-	return client.Internal.ResumeProcessor(f.t.Context(), f.c, "vehicles", shards...)
+	var at []control.ProcessorPosition
+	for _, shard := range shards {
+		p := control.ProcessorPosition{Shard: shard}
+		if b := must(f.describe())(f.t).Shards[shard].Blocked; b != nil {
+			p.Offset = b.Offset
+		}
+		at = append(at, p)
+	}
+	return client.Internal.ResumeProcessor(f.t.Context(), f.c, "vehicles", at...)
 }
 
 // awaitIdle waits until the processor has no lag and no block, and has stored its effects.
