@@ -148,7 +148,7 @@ func (f *fleet) process(trips int) {
 // backUp returns a function that writes the present state of one vehicle back, as a restore of only that cache would.
 func (f *fleet) backUp() (restore func()) {
 	ctx, vehicles := f.t.Context(), f.c.Cache("vehicles")
-	backup := must(vehicles.GetMany(ctx, "van-0", checkpointKey, definitionKey))(f.t)
+	backup := must(vehicles.GetMany(ctx, "van-0", checkpointKey, strings.Replace(checkpointKey, "/at/0/", "/at/1/", 1), definitionKey))(f.t)
 	return func() {
 		for key, e := range backup {
 			must(vehicles.Put(ctx, key, e.Value))(f.t)
