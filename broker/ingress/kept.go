@@ -44,13 +44,14 @@ func (l *lane) keptRequest(ctx context.Context, f *wire.KeptRequest) (wire.Frame
 	if output == nil {
 		return nil, l.conn.unknownLog(m)
 	}
-	if state == nil || state.Tenant != output.Tenant {
+	denied := l.mayUseKept(m, f.Producer.State)
+	if denied != nil || state.Tenant != output.Tenant { // another tenant must not learn that the log exists
 		if err := l.mayLookup(rl, found); err != nil {
 			return nil, err
 		}
 	}
-	if err := l.mayUseKept(m, f.Producer.State); err != nil {
-		return nil, err
+	if denied != nil {
+		return nil, denied
 	}
 	s, refused := l.led(m, f.Log, f.Shard)
 	if refused != nil {
