@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"margay.dev/client/internal/process"
@@ -247,7 +248,7 @@ func (h *processHandler[T, S]) Reject(r *process.Record, f *process.Failure) ([]
 		reason += ": " + clipReason(f.Err.Error())
 	}
 	tx := h.begin(r)
-	headers := append(tx.record.Headers[:len(tx.record.Headers):len(tx.record.Headers)],
+	headers := append(slices.Clip(tx.record.Headers),
 		Header{Key: rejectedFromHeader, Value: fmt.Appendf(nil, "%s/%d/%d", h.source, tx.record.Shard, r.Offset)},
 		Header{Key: rejectedReasonHeader, Value: []byte(reason)})
 	tx.emit(h.rejects.c, h.rejects.name, &Record{Key: r.Key, Value: r.Value, Headers: headers}, 0, nil)

@@ -160,10 +160,10 @@ func grantsToChange(claims *token.Claims, state string) []token.Grant {
 				}
 			}
 		}
-		switch owner, rest, _ := strings.Cut(g.Resource, "/"); {
-		case owner == tenant:
+		switch owner, rest, _ := strings.Cut(g.Resource, "/"); owner {
+		case tenant:
 			grants = append(grants, g)
-		case owner == "*":
+		case "*":
 			g.Resource = tenant + "/" + cmp.Or(rest, "*/*") // a lone * is every log
 			grants = append(grants, g)
 		}

@@ -8,13 +8,15 @@ import (
 	"margay.dev/client"
 )
 
-// The values of the processor's logs.
 type (
+	// Trip is a record of the input.
 	Trip struct {
 		Depot string
 		Cents int64
 	}
+	// Vehicle is the state of a key.
 	Vehicle struct{ Trips int64 }
+	// Invoice is a job.
 	Invoice struct{ Number, Cents int64 }
 )
 

@@ -23,6 +23,7 @@ func BenchmarkBacklog(b *testing.B) {
 }
 
 func processBacklog(b *testing.B, keys, memory int) {
+	b.Helper()
 	check := func(_ any, err error) {
 		if err != nil {
 			b.Fatal(err)

@@ -145,8 +145,15 @@ func TestZeroAndDeletedStatesAreAbsent(t *testing.T) {
 			return nil
 		})
 		for _, r := range [][2]string{
-			{"zero", `{}`}, {"", `{}`}, {"gone", `{"Cents":1}`}, {"back", `{"Cents":1}`}, {"again", `{"Cents":1}`},
-			{"gone", `{"Cents":1,"Note":"delete"}`}, {"back", `{"Cents":-1}`}, {"again", `{"Note":"delete"}`}, {"again", `{"Cents":5}`},
+			{"zero", `{}`},
+			{"", `{}`},
+			{"gone", `{"Cents":1}`},
+			{"back", `{"Cents":1}`},
+			{"again", `{"Cents":1}`},
+			{"gone", `{"Cents":1,"Note":"delete"}`},
+			{"back", `{"Cents":-1}`},
+			{"again", `{"Note":"delete"}`},
+			{"again", `{"Cents":5}`},
 		} {
 			f.publish(r[0], []byte(r[1]))
 		}
