@@ -21,8 +21,7 @@ const (
 	processGrace = 5 * time.Second
 	// blockedRetryCap is the longest pause of a blocked shard, and so the longest delay of a resume.
 	blockedRetryCap = 3 * time.Second
-	// destinationMaxAge is how long a lookup places effects. Effects for a log that is gone are dropped, so
-	// a recreated one must be noticed soon.
+	// destinationMaxAge is how long a lookup places the effects of a backlog; see [ownerRun.deliver].
 	destinationMaxAge = time.Second
 	// inputChunk is the number of records that the reader passes to the owner at once.
 	inputChunk = 512
@@ -112,7 +111,8 @@ type ownerRun struct {
 	requests sync.WaitGroup
 
 	destinations map[string]destination
-	advanced     bool // the owner has finished a round
+	lookedUpTo   uint64 // the input's records below this offset are older than every entry of destinations
+	advanced     bool   // the owner has finished a round
 }
 
 type destination struct {
@@ -256,7 +256,8 @@ func (r *ownerRun) readInput(ctx context.Context, from process.Position, subscri
 		switch {
 		case ok:
 			recs := sub.appendArrived(append(make([]Record, 0, min(1+sub.Lag(), inputChunk)), first), inputChunk, unused)
-			post(ctx, r.input, func() { r.deliver(recs) })
+			end := recs[len(recs)-1].Offset + 1 + sub.Lag()
+			post(ctx, r.input, func() { r.deliver(recs, end) })
 		case !quiet:
 			return err
 		default: // a subscription reports a gap with the next record, which may never come
@@ -267,7 +268,15 @@ func (r *ownerRun) readInput(ctx context.Context, from process.Position, subscri
 	}
 }
 
-func (r *ownerRun) deliver(recs []Record) {
+// deliver passes records to the owner. The input had reached end when they were read.
+//
+// Effects for a deleted log are dropped. So a lookup must be later than the record that it serves, or a record
+// that follows the recreation of its destination would lose its effect.
+func (r *ownerRun) deliver(recs []Record, end uint64) {
+	if recs[len(recs)-1].Offset >= r.lookedUpTo {
+		clear(r.destinations)
+		r.lookedUpTo = end
+	}
 	for i := range recs {
 		rec := &recs[i]
 		if rec.Gap != nil {

@@ -294,7 +294,7 @@ func TestTrimmedInputBlocks(t *testing.T) {
 		f.drive(4, 2)
 		time.Sleep(10 * time.Second)
 		f.awaitBlock(control.BlockedGap)
-		ok(t, f.resume())
+		ok(t, f.resume(0))
 		f.wantExact()
 	})
 }
@@ -314,6 +314,23 @@ func TestRecreatedInputBlocks(t *testing.T) {
 		f.awaitBlock(control.BlockedRecreated)
 		ok(t, f.resume(0))
 		f.wantExact()
+	})
+}
+
+func TestRecordAfterADestinationIsRecreatedHasItsEffect(t *testing.T) {
+	withFleet(t, oneShard, func(t *testing.T, f *fleet) {
+		ctx := t.Context()
+		f.start(nil)
+		f.awaitIdle()
+		f.publish("van-0", []byte(`{"Cents":1}`))
+		time.Sleep(100 * time.Millisecond) // the owner has just looked up the destination
+		ok(t, f.admin.DeleteCache(ctx, "revenue", 0))
+		must(f.admin.CreateCache(ctx, admin.CacheSpec{Name: "revenue"}))(t)
+		f.publish("van-0", []byte(`{"Cents":500}`))
+		f.awaitIdle()
+		if total := f.revenue(); total != 500 {
+			t.Errorf("got a revenue of %d, want 500", total)
+		}
 	})
 }
 
