@@ -137,12 +137,15 @@ func (c *Client) measure(ctx context.Context, name string) (batch.LogID, []Offse
 	return info.ID, offsets, holes, nil
 }
 
-// ResumeProcessor accepts the loss behind the blocks at the given positions, or behind all if none is given.
+// ResumeProcessor accepts the loss behind the blocks at the given positions.
 // An owner passes a block only if it meets exactly that one again. If a shard is not blocked at its position,
 // or only a repair can end its block, nothing changes and the error is [ErrConflict].
 //
 // If the processor has members, the call waits a few seconds for them to pass the blocks.
 func (hook) ResumeProcessor(ctx context.Context, c *Client, state string, at ...control.ProcessorPosition) error {
+	if len(at) == 0 {
+		return code.New(code.BadRequest, `resume the processor of %s: "blocks" is empty: list the blocks to pass`, state)
+	}
 	s, err := openProcessor(ctx, c, state)
 	if err != nil {
 		return err
@@ -150,16 +153,6 @@ func (hook) ResumeProcessor(ctx context.Context, c *Client, state string, at ...
 	k, err := s.listKeys(ctx)
 	if err != nil {
 		return err
-	}
-	if len(at) == 0 {
-		for shard := range uint32(k.shards) {
-			if e, ok := k.entries[s.keys().Blocked(shard)]; ok {
-				at = append(at, control.ProcessorPosition{Shard: shard, Offset: process.DecodeBlock(e.Value).Offset})
-			}
-		}
-	}
-	if len(at) == 0 {
-		return code.New(code.Conflict, "resume the processor of %s: no shard is blocked", state)
 	}
 	var writes []process.Write
 	for i, p := range at {

@@ -144,7 +144,7 @@ func (s *processorState) perform(ctx context.Context, log *slog.Logger, action p
 	return process.Result{}
 }
 
-// isRefusal reports whether an error lasts until somebody repairs its cause, unlike an outage.
+// isRefusal reports whether an error lasts until its cause is repaired, unlike an outage.
 func isRefusal(err *Error) bool {
 	switch err.Code {
 	case code.StorageFull, code.TooMany, code.ProducersFull:

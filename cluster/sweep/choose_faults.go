@@ -19,7 +19,7 @@ func (p *profile) faults(selected selection) (all []fault) {
 	for _, r := range rules() {
 		for _, op := range p.operations {
 			f := fault{action: r.action, operation: op}
-			if r.action == compact && p.work.repeating[op] { // nobody reads the history of a lease
+			if r.action == compact && p.work.repeating[op] { // no application reads a lease's history
 				continue
 			}
 			if r.covers(op.Point) && p.suited[f] && selected.includes(f) {

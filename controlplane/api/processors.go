@@ -97,9 +97,6 @@ func (d dataRoutes) resumeProcessor(ctx context.Context, in *resumeProcessorInpu
 	if !in.Body.AcceptLoss {
 		return nil, code.New(code.BadRequest, `a resume skips records or effects permanently: confirm with "accept_loss": true`)
 	}
-	if len(in.Body.Blocks) == 0 { // the client would take that for all shards
-		return nil, code.New(code.BadRequest, `"blocks" is empty: list the blocks to pass`)
-	}
 	var positions []string
 	for _, b := range in.Body.Blocks {
 		positions = append(positions, fmt.Sprintf("%d/%d", b.Shard, b.Offset))

@@ -186,7 +186,7 @@ const (
 	Conflict                  // a condition of a commit has failed
 	OutOfOrder                // the destination's last sequence is [Result.Last]
 	Deleted                   // the destination no longer exists
-	Refused                   // any other error, which somebody has to repair
+	Refused                   // any other error, which needs a repair
 )
 
 // Result is the response to an action.

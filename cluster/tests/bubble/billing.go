@@ -259,7 +259,17 @@ func (b *Billing) AwaitExactOrBlocked(era string) (causes []string) {
 func (b *Billing) ResumeUntilExact(era string) {
 	b.T.Helper()
 	b.awaitExact(era, func(causes []string) bool {
-		if err := client.Internal.ResumeProcessor(b.T.Context(), b.Client, "vehicles"); err != nil {
+		doc, err := client.Internal.DescribeProcessor(b.T.Context(), b.Client, "vehicles")
+		if err == nil {
+			var at []control.ProcessorPosition
+			for _, s := range doc.Shards {
+				if s.Blocked != nil {
+					at = append(at, control.ProcessorPosition{Shard: s.Shard, Offset: s.Blocked.Offset})
+				}
+			}
+			err = client.Internal.ResumeProcessor(b.T.Context(), b.Client, "vehicles", at...)
+		}
+		if err != nil {
 			b.T.Logf("resume after %v: %v", causes, err)
 		}
 		return false

@@ -60,7 +60,7 @@ func simulatedProcessorRules() []mutation {
 			caught: once,
 		},
 		{
-			name: "simulated-processor-predecessor-is-unchecked", why: "A restored destination would lack effects, and nobody would notice.",
+			name: "simulated-processor-predecessor-is-unchecked", why: "A restored destination would lack effects without any block.",
 			file: "broker/shard/kept.go", old: "case p.Previous != last, known &&", new: "case known &&",
 			caught: by(sim, "TestProcessorBlocksOnARestoredOutput"),
 		},

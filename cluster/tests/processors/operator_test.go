@@ -245,10 +245,11 @@ func TestResetAndDeleteRepeatEffectsOnlyAfterAResume(t *testing.T) {
 			f.awaitBlock(control.BlockedDiverged)
 			in = f.start(nil)
 			time.Sleep(10 * time.Second)
-			f.awaitBlock(control.BlockedDiverged) // the refusal has not blocked the other shard
+			blocked := f.awaitBlock(control.BlockedDiverged) // the refusal has not blocked the other shard
 			ok(t, in.stop())
 			f.wantRevenue(3)
-			ok(t, f.resume())
+			wantError(t, f.resume(), client.ErrBadRequest, "empty")
+			ok(t, f.resume(blocked.Shard))
 			ok(t, change(ctx, f.c, "vehicles"))
 			f.wantRevenue(4) // the first trip's cent is repeated
 		})

@@ -209,7 +209,7 @@ func (f *fleet) awaitBlock(cause string) (shard control.ProcessorShard) {
 	return shard
 }
 
-// resume accepts the present blocks of some shards, or of all.
+// resume accepts the present blocks of some shards.
 func (f *fleet) resume(shards ...uint32) error {
 	var at []control.ProcessorPosition
 	for _, shard := range shards {
