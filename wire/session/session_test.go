@@ -138,39 +138,35 @@ func testCloseDeliversWhatWasQueued(t *testing.T, tr transport) {
 func TestLaneFull(t *testing.T) { both(t, testLaneFull) }
 
 func testLaneFull(t *testing.T, tr transport) {
-	release := make(chan struct{})
 	b := tr.listen(t, Config{LaneWindow: 1024, MaxLaneWindow: 1024}, func(_ Conn, l *Lane) {
-		<-release
+		<-t.Context().Done()
 		_ = l.Close()
 	})
 	var stats Stats
 	c := b.connect(Config{OutboundBytes: 100_000, Stats: &stats})
 	l := open(t, c)
 	frame := wire.AppendFrame(nil, 1, &wire.Auth{Token: string(make([]byte, 1000))})
-	accepted := 0
-	for {
-		err := l.Send(frame)
-		if errors.Is(err, ErrLaneFull) {
-			break
-		}
-		if err != nil {
+	offered, queued := 0, int64(0)
+	for queued < 50_000 { // the writer may empty a full queue until the transport's own buffers are full
+		if err := l.Send(frame); errors.Is(err, ErrLaneFull) {
+			if offered < 90_000 {
+				t.Fatalf("full after %d bytes", offered)
+			}
+			queued = stats.Outbound.Load()
+		} else if err != nil {
 			t.Fatal(err)
 		}
-		if accepted += len(frame); accepted > 1<<20 {
-			t.Fatal("the queue accepted more than 1 MiB")
+		if offered += len(frame); offered > 64<<20 { // more than the kernel buffers for a socket
+			t.Fatalf("the queue holds %d bytes after 64 MiB", queued)
 		}
 	}
-	if accepted < 90_000 {
-		t.Errorf("full after %d bytes", accepted)
-	}
-	if n := stats.Outbound.Load(); n < 50_000 || n > 110_000 {
-		t.Errorf("Outbound = %d, want 50,000 to 110,000", n)
+	if queued > 110_000 {
+		t.Errorf("Outbound = %d, want at most 110,000", queued)
 	}
 	l.Reset(code.SlowConsumer)
 	if n := stats.Outbound.Load(); n != 0 {
 		t.Errorf("Outbound = %d after the reset, want 0", n)
 	}
-	close(release)
 	wantCode(t, "send after reset", l.Send(frame), code.Closed)
 }
 
