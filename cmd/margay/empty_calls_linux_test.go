@@ -110,6 +110,9 @@ func (n *stockedNode) clientCalls() emptyCalls {
 				errOf(c.Trim(ctx, "", client.TrimBeforeTime(time.Now()))),
 			}
 		},
+		"client.Cache.Commit": func() []error {
+			return []error{errOf(cache.Commit(ctx)), errOf(cache.Commit(ctx, client.Record{}))}
+		},
 		"client.Cache.Delete": func() []error {
 			return []error{errOf(cache.Delete(ctx, "")), errOf(cache.Delete(ctx, "k", client.IfVersion(0))), errOf(c.Cache("").Delete(ctx, "k"))}
 		},
