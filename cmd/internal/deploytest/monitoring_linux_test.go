@@ -142,7 +142,8 @@ func (p prometheus) checkRuleSelectors() {
 		for _, selector := range regexp.MustCompile(`margay_\w+(\{.*?\})?`).FindAllString(r.Expr, -1) {
 			// Those of Kafka groups appear with the first group. The tests of the listener check them.
 			// Likewise for standbys, and the tests of the node.
-			if !strings.HasPrefix(selector, "margay_kafka_group") && !strings.Contains(selector, "_standby_") {
+			if !strings.HasPrefix(selector, "margay_kafka_group") && !strings.Contains(selector, "_standby_") &&
+				!strings.Contains(selector, "margay-processor") { // its cursor appears with the first processor
 				p.awaitData(selector)
 			}
 		}
