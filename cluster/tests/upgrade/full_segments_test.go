@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/workload"
@@ -58,14 +59,18 @@ func (b *bulkStream) extend(size int) {
 	}
 }
 
-// awaitNotes waits until each broker has written a state note.
+// awaitNotes extends the stream until each broker has a state note. A fixed amount is not enough, because a new
+// segment discards the note.
 func (b *bulkStream) awaitNotes() {
 	if b == nil {
 		return
 	}
 	for _, broker := range b.r.Brokers() {
-		await.True(b.r.t, "the state note of "+broker, func() bool {
+		await.Poll{Every: time.Second}.True(b.r.t, "the state note of "+broker, func() bool {
 			_, err := os.Stat(filepath.Join(b.r.ShardDir(broker, b.log, 0), "state"))
+			if err != nil {
+				b.extend(bulkSegment / 8)
+			}
 			return err == nil
 		})
 	}
