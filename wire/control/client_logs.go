@@ -369,7 +369,7 @@ type ScheduleSummary struct {
 	Last     time.Time `json:"last,omitzero" doc:"The latest tick that was pushed"`
 	Ticks    uint64    `json:"ticks" doc:"Ticks pushed so far, without manual runs"`
 	Problem  string    `json:"problem,omitempty" doc:"Why ticks cannot be pushed"`
-	Warning  string    `json:"warning,omitempty" doc:"Why the cron expression may not mean what its author meant"`
+	Warning  string    `json:"warning,omitempty" doc:"Why the schedule may not do what its author meant: a doubtful cron expression, or a key that no group selects"`
 }
 
 // UnreachableQueue is a queue whose schedules could not be read.

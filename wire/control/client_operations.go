@@ -109,7 +109,7 @@ type ConnectionDocument struct {
 	Tenant         string    `json:"tenant"`
 	Subject        string    `json:"subject" doc:"Name of the API key or user"`
 	Remote         string    `json:"remote" doc:"The client's address"`
-	Client         string    `json:"client" doc:"Library name that the client reported"`
+	Client         string    `json:"client" doc:"The library, or kafka and the client.id, as the client reported it. The names of its consumers follow in parentheses"`
 	Connected      time.Time `json:"connected"`
 	Subscriptions  uint32    `json:"subscriptions" doc:"Open subscriptions, watch lanes and consumers"`
 	PublishedBytes uint64    `json:"published_bytes" doc:"Bytes received in publishes, including refused ones"`
