@@ -184,7 +184,8 @@ func (c *Client) Streams(ctx context.Context) iter.Seq2[Stream, error] {
 }
 
 // UpdateStream applies the patch. If version is neither zero nor the stream's current Version, it
-// returns [code.Conflict]. To add shards, set both Shards and MoveKeys.
+// returns [code.Conflict]. To add shards, set both Shards and MoveKeys, which consents to
+// [control.LossOfGrowth].
 func (c *Client) UpdateStream(ctx context.Context, name string, version uint64, patch StreamPatch) (*Stream, error) {
 	d, err := c.logs(control.PresetStream).update(ctx, name, version, control.LogPatch(patch))
 	return (*Stream)(d), err
@@ -275,6 +276,9 @@ func (c *Client) Queues(ctx context.Context) iter.Seq2[Queue, error] {
 
 // UpdateQueue applies the patch. If version is neither zero nor the queue's current Version, it
 // returns [code.Conflict].
+//
+// To add shards, set both Shards and MoveKeys, which consents to [control.LossOfGrowth]. That needs format
+// version 10. Clients wait while a new shard adopts the queue's groups.
 func (c *Client) UpdateQueue(ctx context.Context, name string, version uint64, patch QueuePatch) (*Queue, error) {
 	d, err := c.logs(control.PresetQueue).update(ctx, name, version, control.LogPatch(patch))
 	return (*Queue)(d), err

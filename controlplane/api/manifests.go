@@ -23,7 +23,7 @@ type applyInput struct {
 	DryRun   bool   `query:"dry_run" doc:"Only validate the manifest and return the diff"`
 	Digest   string `query:"digest" doc:"Proceed only if the diff still has this digest, and consent to its losses"`
 	Confirm  bool   `query:"confirm" doc:"Consent to the diff's losses. A body of the type application/json without groups and schedules needs no consent"`
-	MoveKeys bool   `query:"move_keys" doc:"Consent to more shards for existing streams, which moves their keys"`
+	MoveKeys bool   `query:"move_keys" doc:"Consent to more shards for existing streams and queues, with the losses that move_keys of a log's update names"`
 	// Body is only validated. The handler uses [request.manifest], which also knows the omitted settings.
 	Body control.Manifest
 }

@@ -104,7 +104,7 @@ type Attachment struct {
 	Namespace string  `json:"namespace"`
 	Spec      LogSpec `json:"spec" doc:"Name and settings; shards is required and must be the number that the log had"`
 	// FirstShards is [Log.FirstShards], which the files do not record.
-	FirstShards int `json:"first_shards,omitempty" doc:"Required if shards were added to the stream: the number before that"`
+	FirstShards int `json:"first_shards,omitempty" doc:"Required if shards were added to the log: the number before that"`
 }
 
 // Items is the body of a listing that has no pages.

@@ -228,12 +228,12 @@ func (t Tenancy) Apply(ctx context.Context, m Manifest, digest string) (Diff, er
 	return t.apply(ctx, m, "digest="+url.QueryEscape(digest))
 }
 
-// DiffMovingKeys is like [Tenancy.Diff], but lets m add shards to streams; see [LogPatch.MoveKeys].
+// DiffMovingKeys is like [Tenancy.Diff], but lets m add shards to logs; see [LogPatch.MoveKeys].
 func (t Tenancy) DiffMovingKeys(ctx context.Context, m Manifest) (Diff, error) {
 	return t.apply(ctx, m, "dry_run=true&move_keys=true")
 }
 
-// ApplyMovingKeys is like [Tenancy.Apply], but lets m add shards to streams; see [LogPatch.MoveKeys].
+// ApplyMovingKeys is like [Tenancy.Apply], but lets m add shards to logs; see [LogPatch.MoveKeys].
 func (t Tenancy) ApplyMovingKeys(ctx context.Context, m Manifest, digest string) (Diff, error) {
 	return t.apply(ctx, m, "move_keys=true&digest="+url.QueryEscape(digest))
 }

@@ -29,7 +29,7 @@ const (
 const FormatMinimum Format = 9
 
 // FormatSharedIDs permits batches with several dedup ids, and makes a duplicate a record with the same id and key.
-// It serves no native client of release 0.14.
+// It also permits adding shards to a queue. It serves no native client of release 0.14.
 const FormatSharedIDs Format = 10
 
 // NewestFormat returns the highest version that this release supports. A new node or cluster starts at it.

@@ -132,6 +132,12 @@ func (p *LogPatch) applyKeep(l *Log, fixed *problems) {
 		fixed.add("keep", no, l.Keep, *p.Keep, "settled", "message", l.Preset)
 		return
 	}
+	// With KeepNewest a moved key would have two values. With KeepUnsettled, a shard that was added without
+	// the log's groups would delete what its first group has settled.
+	if l.FirstShards != 0 {
+		fixed.add("keep", "cannot change from %q to %.100q in a log with added shards: create a new %s", l.Keep, *p.Keep, l.Preset)
+		return
+	}
 	l.Keep = *p.Keep
 }
 
@@ -180,28 +186,43 @@ func hadShards(first, current, n int) bool {
 	return n == current || (first != 0 && first <= n && n < current)
 }
 
-// CannotGrow returns the reason why the log cannot get more shards, or "" if it can.
+// IsQueue reports whether the log was created as a queue, or keeps only unsettled messages.
+func (l *Log) IsQueue() bool { return l.Preset == PresetQueue || l.Keep == KeepUnsettled }
+
+// LossOfGrowth names everything that [LogPatch.MoveKeys] consents to.
+const LossOfGrowth = "keys move to other shards, so a key's order and a group's key limits do not hold across the change. " +
+	"Conditions, counters, watches and a named producer's records with a key are refused permanently. " +
+	"Order, priorities and atomic batches hold only within a shard, and the shards divide a group's throttle"
+
+// CannotGrow returns the reason why a request that cannot ask for consent, such as Kafka's, may not add shards
+// to the log, or "" if it may. Kafka's users expect a topic's keys to move, but not what a queue loses.
 func (l *Log) CannotGrow() string {
+	if reason := l.neverGrows(); reason != "" || !l.IsQueue() {
+		return reason
+	}
+	return "a queue gets more shards only with consent, because its groups lose their key order: run `margay queue update --shards`"
+}
+
+// neverGrows returns the reason why the log cannot get more shards even with consent, or "" if it can.
+func (l *Log) neverGrows() string {
 	switch {
 	case l.Keep == KeepNewest || l.Preset == PresetCache:
-		return "a cache or compacted topic cannot grow, because a key that moves would have two values"
-	case l.Keep == KeepUnsettled || l.Preset == PresetQueue:
-		return "a queue cannot grow, because a key's messages would lose their order, and one group could settle " +
-			"a new shard's messages before the other groups exist there"
+		return "a cache or compacted topic cannot grow, because a key that moves would have two values; " +
+			"copy it as docs/guide/caches.md#more-shards describes"
 	case l.Storage == StorageMemory:
-		return "a log in memory cannot grow"
+		return "a log in memory cannot grow; create a new " + l.Preset
 	}
 	return ""
 }
 
-// validateGrown keeps a stream with added shards from becoming a log that could not have grown.
+// validateGrown refuses added shards in a log that could not have grown.
 func (l *Log) validateGrown(ps *problems) {
 	switch {
 	case l.FirstShards == 0:
 	case l.FirstShards < 0 || l.FirstShards > l.Shards:
 		ps.add("first_shards", "%d is not between 1 and the number of shards, %d", l.FirstShards, l.Shards)
-	case l.CannotGrow() != "":
-		ps.add("keep", "a log with added shards must be a stream on disk that keeps %q: %s", KeepAll, l.CannotGrow())
+	case l.neverGrows() != "":
+		ps.add("first_shards", "must be 0: %s", l.neverGrows())
 	}
 }
 
@@ -212,12 +233,12 @@ func (p *LogPatch) applyShards(l *Log, fixed *problems) {
 	case p.Shards == nil || *p.Shards == had:
 	case *p.Shards < had:
 		fixed.add("shards", "cannot change from %d to %d: shards cannot be removed; create a new %s", had, *p.Shards, l.Preset)
-	case l.CannotGrow() != "":
-		fixed.add("shards", "cannot change from %d to %d: %s; create a new %s", had, *p.Shards, l.CannotGrow(), l.Preset)
+	case l.neverGrows() != "":
+		fixed.add("shards", "cannot change from %d to %d: %s", had, *p.Shards, l.neverGrows())
+	case *p.Shards > MaxShards: // before the consent, which would be of no use
+		fixed.add("shards", "%d is not between 1 and %d", *p.Shards, MaxShards)
 	case !p.MoveKeys:
-		fixed.add("shards", "cannot change from %d to %d without move_keys (--move-keys): keys move to other shards, so their order does "+
-			"not hold across the change, and conditions, counters and watches stop working",
-			had, *p.Shards)
+		fixed.add("shards", "cannot change from %d to %d without move_keys (--move-keys): %s", had, *p.Shards, LossOfGrowth)
 	default:
 		l.Shards = *p.Shards
 		if l.FirstShards == 0 {
@@ -232,7 +253,7 @@ func (p *LogPatch) applyShards(l *Log, fixed *problems) {
 		wanted = ""
 	}
 	if wanted != l.Partitioner && (had > 1 || l.Shards == 1) {
-		fixed.add("partitioner", "can change only while a stream of one shard gets more")
+		fixed.add("partitioner", "can change only while a log of one shard gets more")
 		return
 	}
 	l.Partitioner = wanted

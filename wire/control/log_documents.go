@@ -10,7 +10,7 @@ import (
 // LogSpec is the request body that creates a log. Omitted fields get the preset's defaults.
 type LogSpec struct {
 	Name          string    `json:"name" doc:"Name within the namespace: [a-z0-9][a-z0-9._-]{0,63}" example:"orders"`
-	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; only a stream on disk can get more later. Default 1"`
+	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; only a stream or queue on disk can get more later. Default 1"`
 	Replicas      *int      `json:"replicas,omitempty" doc:"Copies of each shard: 1 to 7, at most one per broker. Default 3 with three or more brokers, otherwise 1"`
 	Ack           *string   `json:"ack,omitempty" doc:"When a record is committed: leader or quorum. Default quorum"`
 	MinAck        *string   `json:"min_ack,omitempty" doc:"The weakest acknowledgement that a publish may request: none, leader or quorum. Default none, or the ack rule if replicated"`
@@ -48,14 +48,14 @@ type LogSpec struct {
 // LogPatch is the request body that changes a log. Omitted settings keep their values. Storage
 // cannot change; it is included so that a different value is refused with the reason.
 type LogPatch struct {
-	Shards        *int      `json:"shards,omitempty" doc:"Can only rise, up to 1024, and only for a stream on disk with keep all. Needs move_keys. New shards start empty"`
+	Shards        *int      `json:"shards,omitempty" doc:"Can only rise, up to 1024, and only for a stream or queue on disk without keep newest. Needs move_keys, and for a queue format version 10. New shards start empty"`
 	Replicas      *int      `json:"replicas,omitempty" doc:"1 to 7, at most one per broker; copies are added or removed in the background"`
 	Storage       *string   `json:"storage,omitempty" doc:"Cannot change"`
 	Ack           *string   `json:"ack,omitempty" doc:"leader or quorum"`
 	MinAck        *string   `json:"min_ack,omitempty" doc:"none, leader or quorum"`
 	Fsync         *string   `json:"fsync,omitempty" doc:"always, interval or never"`
 	FsyncInterval *Duration `json:"fsync_interval,omitempty" doc:"With fsync interval: 1ms to 1m" example:"100ms"`
-	Keep          *string   `json:"keep,omitempty" doc:"Can change only from all, and irreversibly. newest requires max_age and max_bytes to be 0, and deletes superseded records. unsettled deletes records that all groups have settled"`
+	Keep          *string   `json:"keep,omitempty" doc:"Can change only from all, irreversibly, and not once shards were added. newest requires max_age and max_bytes to be 0, and deletes superseded records. unsettled deletes records that all groups have settled"`
 	MaxKeys       *int64    `json:"max_keys,omitempty" doc:"With keep newest: 1 to 1000000000; lowering it deletes no keys"`
 	TTL           *Duration `json:"ttl,omitempty" doc:"With keep newest: 1ms to 3650d, 0s: no expiry; applies to records put from now on. It is also the retention of the records that Kafka clients have stored, unless their topic only compacts" example:"30m"`
 	MaxAge        *Duration `json:"max_age,omitempty" doc:"0s: no limit; not with keep newest" example:"7d"`
@@ -80,8 +80,8 @@ type LogPatch struct {
 	LocalMaxAge   *Duration `json:"local_max_age,omitempty" doc:"With tiered: at least 1s; 0s: no limit. Becomes 1d when tiering is enabled. Raising it brings no segments back" example:"6h"`
 	LocalMaxBytes *int64    `json:"local_max_bytes,omitempty" doc:"With tiered: per shard; 0: no limit. Raising it brings no segments back"`
 
-	Partitioner *string `json:"partitioner,omitempty" doc:"xxh64 or murmur2. Can change only while a stream of one shard gets more"`
-	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so their order does not hold across the change, and conditions, counters and watches stop working"`
+	Partitioner *string `json:"partitioner,omitempty" doc:"xxh64 or murmur2. Can change only while a log of one shard gets more"`
+	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so a key's order and a group's key limits do not hold across the change. Conditions, counters, watches and a named producer's records with a key are refused permanently. Order, priorities and atomic batches hold only within a shard, and the shards divide a group's throttle"`
 }
 
 // LogDocument describes a log in API responses.

@@ -54,7 +54,7 @@ func LogSettings() []LogSetting {
 	return []LogSetting{
 		{
 			Name: "shards", Type: SettingNumber, Min: 1, Max: MaxShards, Default: 1, Change: ChangeGuarded, CreateOnly: true,
-			Help: "number of shards (partitions); only a stream on disk can get more later",
+			Help: "number of shards (partitions); only a stream or queue on disk can get more later",
 		},
 		{
 			Name: "replicas", Type: SettingNumber, Min: 1, Max: MaxReplicas, Change: ChangeLasting,

@@ -108,7 +108,7 @@ type ApplyOptions struct {
 	// Digest, if set, is that of a dry run, and consents to its losses. If the changes differ by now, the
 	// error is [code.Conflict].
 	Digest string
-	// MoveKeys lets the file add shards to streams; see [LogPatch.MoveKeys].
+	// MoveKeys lets the file add shards to streams and queues; see [LogPatch.MoveKeys].
 	MoveKeys bool
 }
 

@@ -3,6 +3,7 @@
 package control
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -42,7 +43,7 @@ func TestStoredLogKeepsItsPartitioner(t *testing.T) {
 	}
 }
 
-func TestOnlyStreamsOnDiskGrow(t *testing.T) {
+func TestGrowthIsRefusedWithItsReason(t *testing.T) {
 	grow := LogPatch{Shards: new(8), MoveKeys: true}
 	for _, tc := range []struct {
 		preset string
@@ -50,12 +51,17 @@ func TestOnlyStreamsOnDiskGrow(t *testing.T) {
 		patch  LogPatch
 		want   string
 	}{
-		{PresetCache, LogSpec{}, grow, "two values"},
+		{PresetCache, LogSpec{}, grow, "caches.md#more-shards"},
+		{PresetCache, LogSpec{}, LogPatch{Shards: new(8)}, "caches.md#more-shards"},
 		{PresetStream, LogSpec{Keep: new(KeepNewest)}, grow, "two values"},
-		{PresetQueue, LogSpec{}, grow, "lose their order"},
+		{PresetQueue, LogSpec{}, LogPatch{Shards: new(8)}, LossOfGrowth},
+		{PresetQueue, LogSpec{}, LogPatch{Shards: new(MaxShards + 1)}, "between 1 and 1024"},
+		{PresetQueue, LogSpec{Shards: new(9)}, grow, "cannot be removed"},
+		{PresetQueue, LogSpec{Keep: new(KeepAll)}, LogPatch{Shards: new(8), MoveKeys: true, Keep: new(KeepUnsettled)}, "with added shards"},
+		{PresetStream, LogSpec{}, LogPatch{Shards: new(8)}, "named producer"},
 		{PresetStream, LogSpec{Storage: new(StorageMemory)}, grow, "in memory"},
 		{PresetStream, LogSpec{}, LogPatch{Shards: new(MaxShards + 1), MoveKeys: true}, "between 1 and 1024"},
-		{PresetStream, LogSpec{}, LogPatch{Shards: new(8), MoveKeys: true, Keep: new(KeepNewest)}, "two values"},
+		{PresetStream, LogSpec{}, LogPatch{Shards: new(8), MoveKeys: true, Keep: new(KeepNewest)}, "with added shards"},
 		{PresetStream, LogSpec{}, LogPatch{Partitioner: new(PartitionerXXH64)}, "one shard gets more"},
 		{PresetStream, LogSpec{Shards: new(2)}, LogPatch{Shards: new(8), MoveKeys: true, Partitioner: new(PartitionerXXH64)}, "one shard gets more"},
 	} {
@@ -64,6 +70,21 @@ func TestOnlyStreamsOnDiskGrow(t *testing.T) {
 		if ps := tc.patch.Apply(&l); len(ps) != 1 || !strings.Contains(ps[0].Message, tc.want) {
 			t.Errorf("%s %+v: %v, want %q", tc.preset, tc.patch, ps, tc.want)
 		}
+	}
+}
+
+func TestAQueueGrowsOnlyWithConsent(t *testing.T) {
+	l, _ := (&LogSpec{Name: "x"}).Log(PresetQueue, "t", "n")
+	if !strings.Contains(l.CannotGrow(), "margay queue update") {
+		t.Errorf("a request that cannot consent gets %q", l.CannotGrow())
+	}
+	if ps := (&LogPatch{Shards: new(4), MoveKeys: true}).Apply(&l); len(ps) > 0 || l.Shards != 4 || l.FirstShards != 1 {
+		t.Errorf("%d shards, first %d, %v", l.Shards, l.FirstShards, ps)
+	}
+	// A tag cannot refer to the constant.
+	field, _ := reflect.TypeFor[LogPatch]().FieldByName("MoveKeys")
+	if _, losses, _ := strings.Cut(LossOfGrowth, ", so "); !strings.HasSuffix(field.Tag.Get("doc"), losses) {
+		t.Errorf("the API describes the consent as %q", field.Tag.Get("doc"))
 	}
 }
 

@@ -89,6 +89,9 @@ func (g *growth) announce(tx *store.Tx) error {
 	if err := tx.CheckWritable(); err != nil { // the store would refuse only step 3
 		return err
 	}
+	if err := tx.CheckLogFormat(&next); err != nil {
+		return err
+	}
 	if err := g.c.checkBrokers(tx.State, 0); err != nil {
 		return err
 	}

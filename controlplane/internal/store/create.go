@@ -162,7 +162,7 @@ func (st *State) admitNew(l *control.Log, earlier int) error {
 	if err := st.CheckWritable(); err != nil { // creations share a commit, which has no intent
 		return err
 	}
-	if err := st.checkLogFormat(l); err != nil {
+	if err := st.CheckLogFormat(l); err != nil {
 		return err
 	}
 	if err := st.admitScopes(l); err != nil {

@@ -66,8 +66,14 @@ func (st *State) RequiredFormat() control.Format { return max(st.Format, st.Next
 // maxUnsharedDedupIDs is the highest max_dedup_ids that release 0.14 accepts.
 const maxUnsharedDedupIDs = 2_000_000
 
-// checkLogFormat refuses settings that need a higher format version.
-func (st *State) checkLogFormat(l *control.Log) error {
+// CheckLogFormat refuses settings that need a higher format version.
+func (st *State) CheckLogFormat(l *control.Log) error {
+	// A broker of release 0.14 would open an added shard without the queue's groups, and a worker of that release
+	// would never read it. An unfinished rise is not enough, because such workers may still be connected.
+	if l.FirstShards != 0 && l.IsQueue() && st.Format < control.FormatSharedIDs {
+		return code.New(code.Unsupported, "adding shards to a queue needs format version %d: run `margay format raise %[1]d --yes`",
+			control.FormatSharedIDs)
+	}
 	if l.MaxDedupIDs > maxUnsharedDedupIDs && st.RequiredFormat() < control.FormatSharedIDs {
 		return code.New(code.Unsupported, "max_dedup_ids above %d needs format version %d: run `margay format raise %[2]d --yes`",
 			maxUnsharedDedupIDs, control.FormatSharedIDs)

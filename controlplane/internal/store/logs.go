@@ -83,7 +83,7 @@ func (s *Store) Update(ctx context.Context, n catalog.Name, version uint64, chan
 		if l.ID != have.ID || catalog.NameOf(&l) != n || l.Shards != have.Shards || l.Deleted {
 			return errors.New("id, name and shards cannot change")
 		}
-		if err := tx.checkLogFormat(&l); err != nil {
+		if err := tx.CheckLogFormat(&l); err != nil {
 			return err
 		}
 		l.Version = tx.next.Version

@@ -27,7 +27,7 @@ type ApplyOptions struct {
 	Tenant   string // if set, the only tenant that the manifest may name
 	Operator bool   // allows new tenants, and changes to their quotas and providers
 	DryRun   bool
-	MoveKeys bool // allows more shards for existing streams
+	MoveKeys bool // allows more shards for existing streams and queues
 	// Planned holds the changes of a dry run, which the caller has checked for omissions and losses. Any other
 	// change is a conflict. Some may have been made meanwhile, as when replicas apply one manifest together.
 	Planned []control.DiffEntry

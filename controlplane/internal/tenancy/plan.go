@@ -239,7 +239,7 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 		patch.Partitioner = nil // a manifest from before an addition stays valid, although the hash may have changed with it
 	}
 	problems := append(patch.ApplyFor(&next, p.brokers), logs.ConfigProblems(patch.KafkaConfigs)...)
-	if next != old && len(problems) == 0 {
+	if next != old && len(problems) == 0 && p.check(p.state.CheckLogFormat(&next)) {
 		p.add(true, preset, name.String(), changedFields(old.Spec(), next.Spec()), step{run: func(ctx context.Context) error {
 			_, err := p.service.Logs.Update(ctx, preset, name, old.Version, patch)
 			return err

@@ -21,8 +21,7 @@ func Given[T any](flags *pflag.FlagSet, name string, value T) *T {
 }
 
 // MoveKeysHelp is the help of --move-keys, in every command that can add shards.
-const MoveKeysHelp = "consent to more shards: a key's order does not hold across the change, and conditions, counters and " +
-	"watches stop working"
+const MoveKeysHelp = "consent to more shards: " + control.LossOfGrowth
 
 // SettingFlags are the flags of a log's or a group's declared settings. The zero value has none.
 type SettingFlags struct {
