@@ -343,6 +343,8 @@ type CursorDocument struct {
 	Lag        uint64    `json:"lag" doc:"Retained records that have not been read"`
 	Held       bool      `json:"held" doc:"Whether a subscription has the cursor open"`
 	Updated    time.Time `json:"updated" doc:"When the cursor was last opened or moved"`
+
+	Lost uint64 `json:"lost,omitempty" doc:"Records of a stream that retention or a trim has deleted before they were read"`
 }
 
 // Cursors returns a log's cursors in order of shard and name.

@@ -59,6 +59,8 @@ type LogUsage struct {
 	SkippedOffsets int64 `json:"skipped_offsets,omitempty" doc:"Retained offsets that a repair, an accepted loss or one of the longest skips has left empty, in the shard that has the most. They are not part of records"`
 
 	RecordsIsUpperBound bool `json:"records_is_upper_bound,omitempty" doc:"Whether records may include the offsets of shorter skips"`
+
+	Conditions []LogCondition `json:"conditions,omitempty" doc:"Lasting states in which the log refuses requests, or has lost records"`
 }
 
 // Figure returns the value with the name "bytes", "records", "keys", "depth", "unmatched", "dropped" or
@@ -130,6 +132,8 @@ type ConsumerLag struct {
 	Delayed  int64     `json:"delayed,omitempty"`
 	Dead     int64     `json:"dead,omitempty" doc:"Dead letters"`
 	Paused   bool      `json:"paused,omitempty"`
+
+	Lost int64 `json:"lost,omitempty" doc:"Records of a stream that retention or a trim has deleted before a subscription or a processor read them. They are not part of lag, and count until the cursor passes them"`
 
 	Throttled bool `json:"throttled,omitempty" doc:"Whether a group's throttle withholds a ready message in any shard"`
 
