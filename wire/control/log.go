@@ -166,8 +166,9 @@ type Log struct {
 	SegmentBytes int64         // 0: depends on Keep; see SegmentSize
 	SegmentAge   time.Duration // 0: the broker's default
 
-	// SkipTo is the lowest offset of a new record. A shard that ends before it skips there. Only a restore, a
-	// promotion or a recovery from the store sets it, so that the offsets of lost records are not used again.
+	// SkipTo is the lowest offset of a new record. A shard that ends before it skips there. A restore, a
+	// promotion or a recovery from the store sets it, so that the offsets of lost records are not used again. So does
+	// [LogPatch.SkipPast].
 	SkipTo uint64 `json:",omitempty"`
 
 	CreatedAt time.Time

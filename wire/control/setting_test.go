@@ -86,7 +86,7 @@ func TestLogStructsHaveTheDeclaredSettings(t *testing.T) {
 	wantFields[LogSpec](t, logSettings(), "name")
 	wantFields[LogDocument](t, logSettings(), "created_at", "first_shards", "id", "name", "namespace", "tenant", "version")
 	changeable := slices.DeleteFunc(logSettings(), func(s Setting) bool { return s.Name == "kafka_name" })
-	wantFields[LogPatch](t, changeable, "move_keys")
+	wantFields[LogPatch](t, changeable, "move_keys", "skip_past")
 }
 
 // The OpenAPI document takes its descriptions from the tags, so they must agree with the declarations.

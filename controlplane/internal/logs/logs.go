@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/offsets"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -132,6 +133,9 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 		if patch.Replicas != nil {
 			l.OneCopy = l.Replicas == 1
 		}
+		if patch.SkipPast != nil {
+			return skipPast(l, *patch.SkipPast, s.Wall())
+		}
 		return nil
 	}
 	if patch.Tiered != nil && *patch.Tiered {
@@ -149,6 +153,20 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 	}
 	l, err := update(ctx, n, version, change)
 	return l, Coded(err)
+}
+
+// skipPast makes every shard of l continue after a version of another log. That log may have used higher versions
+// than its copy shows, so the skip also passes the clock, as a restore's does.
+func skipPast(l *control.Log, version uint64, now time.Time) error {
+	switch {
+	case l.Keep != control.KeepNewest || !offsets.MaySkip(l):
+		return code.New(code.BadRequest, "skip_past needs a log that keeps %q, and is not being imported", control.KeepNewest)
+	case version >= offsets.Limit:
+		return code.New(code.BadRequest, "skip_past %d is not below %d", version, uint64(offsets.Limit))
+	case l.SkipTo <= version: // otherwise this request was repeated, and a second skip would add nothing
+		l.SkipTo = offsets.After(version, now)
+	}
+	return nil
 }
 
 // AdmitTiered returns why the log with a name cannot become tiered. It returns nil if the log is tiered
