@@ -192,7 +192,8 @@ func (l *Log) IsQueue() bool { return l.Preset == PresetQueue || l.Keep == KeepU
 // LossOfGrowth names everything that [LogPatch.MoveKeys] consents to.
 const LossOfGrowth = "keys move to other shards, so a key's order and a group's key limits do not hold across the change. " +
 	"Conditions, counters, watches and a named producer's records with a key are refused permanently. " +
-	"Order, priorities and atomic batches hold only within a shard, and the shards divide a group's throttle"
+	"Order, priorities, atomic batches and AckAndPublish work only within a shard, a message's id needs its shard, " +
+	"and the shards divide a group's throttle"
 
 // CannotGrow returns the reason why a request that cannot ask for consent, such as Kafka's, may not add shards
 // to the log, or "" if it may. Kafka's users expect a topic's keys to move, but not what a queue loses.

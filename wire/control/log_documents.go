@@ -81,7 +81,7 @@ type LogPatch struct {
 	LocalMaxBytes *int64    `json:"local_max_bytes,omitempty" doc:"With tiered: per shard; 0: no limit. Raising it brings no segments back"`
 
 	Partitioner *string `json:"partitioner,omitempty" doc:"xxh64 or murmur2. Can change only while a log of one shard gets more"`
-	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so a key's order and a group's key limits do not hold across the change. Conditions, counters, watches and a named producer's records with a key are refused permanently. Order, priorities and atomic batches hold only within a shard, and the shards divide a group's throttle"`
+	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so a key's order and a group's key limits do not hold across the change. Conditions, counters, watches and a named producer's records with a key are refused permanently. Order, priorities, atomic batches and AckAndPublish work only within a shard, a message's id needs its shard, and the shards divide a group's throttle"`
 
 	SkipPast *uint64 `json:"skip_past,omitempty" doc:"With keep newest. Sent by margay log replay: the highest version of the log that it copies. Every shard permanently skips past that and past the time in microseconds, so that no version of that log is used again"`
 }
