@@ -41,6 +41,10 @@ type KafkaGroup struct {
 	Uncommitted     int64         `json:"uncommitted,omitempty" doc:"Retained offsets in the shards without a commit, which lag does not include"`
 	LagIsLowerBound bool          `json:"lag_is_lower_bound,omitempty" doc:"Whether the group may have more than lag to read, because it is incomplete or has uncommitted offsets"`
 
+	MembersHidden bool     `json:"members_hidden,omitempty" doc:"Whether members is left empty, because the token lacks a grant on some of the group's logs"`
+	Resettable    []string `json:"resettable,omitempty" doc:"The topics in offsets that the token may reset"`
+	Deletable     bool     `json:"deletable,omitempty" doc:"Whether the token may delete the group"`
+
 	QueueGroup string `json:"queue_group,omitempty" doc:"Only for a share group: the name of its group in each of its logs. Offsets then has the lowest unsettled offsets and the backlog of those, if the token grants consume or manage"`
 }
 
