@@ -308,7 +308,7 @@ const (
 	FlagPartitioner uint8 = 1 << 1
 	// FlagFirstShards of LogInfo: the log's original number of shards ends the body.
 	FlagFirstShards uint8 = 1 << 2
-	// FlagShardCount of Newest: the log's number of shards ends the body.
+	// FlagShardCount of Newest and GroupDone: the log's number of shards ends the body.
 	FlagShardCount uint8 = 1 << 0
 	// FlagStagedTimes of Newest: a time for each entry follows the entries.
 	FlagStagedTimes uint8 = 1 << 1
@@ -387,6 +387,8 @@ func (t Type) flags() uint8 {
 		return FlagSettings | FlagKeep
 	case TypeScheduleCommand:
 		return FlagKeep
+	case TypeGroupDone:
+		return FlagShardCount
 	case TypeGroupQuery:
 		return FlagCount
 	case TypeGroupInfos:

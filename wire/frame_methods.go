@@ -187,11 +187,6 @@ func (f *ConsumeEnd) Size() int              { return f.fields(sizer()).size }
 func (f *ConsumeEnd) Append(b []byte) []byte { return f.fields(appender(b)).out }
 func (f *ConsumeEnd) Parse(b []byte) error   { return f.fields(parser(f.Type(), 0, b)).done() }
 
-func (*GroupDone) Type() Type               { return TypeGroupDone }
-func (f *GroupDone) Size() int              { return f.fields(sizer()).size }
-func (f *GroupDone) Append(b []byte) []byte { return f.fields(appender(b)).out }
-func (f *GroupDone) Parse(b []byte) error   { return f.fields(parser(f.Type(), 0, b)).done() }
-
 func (*Browsed) Type() Type               { return TypeBrowsed }
 func (f *Browsed) Size() int              { return f.fields(sizer()).size }
 func (f *Browsed) Append(b []byte) []byte { return f.fields(appender(b)).out }

@@ -95,6 +95,15 @@ func (f *GroupCommand) ParseFlags(flags uint8, b []byte) error {
 	return f.fields(parser(f.Type(), flags, b)).done()
 }
 
+func (*GroupDone) Type() Type               { return TypeGroupDone }
+func (f *GroupDone) Size() int              { return f.fields(sizer()).size }
+func (f *GroupDone) Append(b []byte) []byte { return f.fields(appender(b)).out }
+func (f *GroupDone) Parse(b []byte) error   { return f.ParseFlags(0, b) }
+func (f *GroupDone) Flags() uint8           { return f.fields(sizer()).flags }
+func (f *GroupDone) ParseFlags(flags uint8, b []byte) error {
+	return f.fields(parser(f.Type(), flags, b)).done()
+}
+
 func (*GroupQuery) Type() Type               { return TypeGroupQuery }
 func (f *GroupQuery) Size() int              { return f.fields(sizer()).size }
 func (f *GroupQuery) Append(b []byte) []byte { return f.fields(appender(b)).out }

@@ -127,12 +127,22 @@ type GroupDone struct {
 	Again bool
 	// Created reports that the group did not exist before.
 	Created bool
+	// Shards is a queue's number of shards after the command committed, if any were ever added. A sender that knew
+	// fewer must repeat a command for all shards in the others, with GroupID. Only shard 0 reports it. Flag
+	// FlagShardCount, unless it is zero.
+	Shards uint32
 }
 
 func (f *GroupDone) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = GroupDone{}
+	}
 	c.u64(&f.GroupID)
 	c.u64(&f.Count)
 	c.bool(&f.Again)
 	c.bool(&f.Created)
+	if c.flag(FlagShardCount, f.Shards != 0) {
+		c.u32Within(&f.Shards, 1, math.MaxUint32)
+	}
 	return c
 }

@@ -227,6 +227,7 @@ func queueSamples(log batch.LogID) []sample {
 		{"group_command_reschedule", 27, &GroupCommand{ID: id, Log: log, Op: GroupReschedule, Offsets: []uint64{500}, AtUs: sampleTime}},
 		{"group_done", 27, &GroupDone{GroupID: 1 << 63, Count: 2, Again: true}},
 		{"group_done_created", 27, &GroupDone{GroupID: 1 << 63, Created: true}},
+		{"group_done_grown", 27, &GroupDone{GroupID: 1 << 63, Count: 1, Shards: 4}},
 		{"group_query", 28, &GroupQuery{Log: log, Shard: 1, Group: "workers", Limit: 1, Look: true}},
 		{"group_query_all", 28, &GroupQuery{Log: log, Shard: 1, After: "workers", Limit: MaxGroupInfos}},
 		{"group_infos", 28, &GroupInfos{Shard: 1, Generation: 7, More: true, Infos: []GroupInfo{

@@ -713,6 +713,7 @@ ENTRIES |= {24: read_calls, 25: read_reply, 26: read_outcomes}
 ENTRIES[27] = read_dropped
 ENTRIES[28] = read_skipped
 ENTRIES |= {29: read_dedup_hashes, 30: read_dedup_sums, 31: read_producer_fates, 32: read_kept_producer}
+ENTRIES[33] = lambda c: {"type": "adopted"}
 
 
 def check_batch(raw, want):
@@ -1092,7 +1093,7 @@ FRAMES = {
         + [("position", "position"), ("offsets", "offsets"), ("rate", "I"), ("at_us", "q"), ("settings", "settings", 1)]
         + [("keep", "B", 2)],
     ),
-    73: ("group_done", [("group_id", "Q"), ("count", "Q"), ("again", "bool"), ("created", "bool")]),
+    73: ("group_done", [("group_id", "Q"), ("count", "Q"), ("again", "bool"), ("created", "bool"), ("shards", "I", 1)]),
     74: (
         "group_query",
         [("log", "log"), ("shard", "I"), ("group", "name_or_none"), ("after", "name_or_none"), ("limit", "I"), ("look", "bool")]
@@ -1440,6 +1441,7 @@ QUEUE_RULES = {
     "group_command": lambda f: f["op"] and (f["group"] or f["op"] >= 10) and len(f["offsets"]) <= 10_000 and f.get("keep", 1),
     "schedule_command": lambda f: 0 < f.get("keep", 1) < 64,
     "connection_list": lambda f: 0 < f["limit"] <= 1000,
+    "group_done": lambda f: f.get("shards", 1),
     "group_query": lambda f: 0 < f["limit"] <= 1000,
     "group_infos": lambda f: len(f["infos"]) <= 1000,
     "browse": lambda f: f["states"]

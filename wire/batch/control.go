@@ -63,13 +63,14 @@ const (
 	TypeDedupSums     EntryType = 30
 	TypeProducerFates EntryType = 31
 	TypeKeptProducer  EntryType = 32
+	TypeAdopted       EntryType = 33
 )
 
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
 // [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer], [Schedule], [Uploaded],
 // [LocalStart], [Verdict], [Calls], [Reply], [Outcomes], [Dropped], [Skipped], [DedupHashes], [DedupSums],
-// [ProducerFates] or [KeptProducer].
+// [ProducerFates], [KeptProducer] or [Adopted].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -248,6 +249,8 @@ func parseEntry(c *cursor) Entry {
 		e = parseProducerFates(&in)
 	case TypeKeptProducer:
 		e = parseKeptProducer(&in)
+	case TypeAdopted:
+		e = Adopted{}
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

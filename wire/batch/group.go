@@ -210,3 +210,13 @@ func cut(s string, most int) string {
 	}
 	return s[:most]
 }
+
+// Adopted opens a shard that was added to a queue. The entries before it have created the queue's groups. Each
+// later checkpoint repeats it.
+type Adopted struct{}
+
+// Type returns TypeAdopted.
+func (Adopted) Type() EntryType { return TypeAdopted }
+
+// AppendTo returns dst, because the entry has no fields.
+func (Adopted) AppendTo(dst []byte) []byte { return dst }

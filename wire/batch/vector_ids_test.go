@@ -108,6 +108,8 @@ func idEntryCases() []vectorCase {
 		stored("control_kept_producers", "a live kept producer, and a freed one", batch.CheckpointPart{Total: 1},
 			batch.KeptProducer{ID: 9, State: batch.LogID{7}, Last: batch.Stored{Sequence: 1 << 40, BaseOffset: 100, Count: 3, AppendTime: start, Generation: 2}},
 			batch.KeptProducer{ID: 10, State: batch.LogID{8}, Status: batch.KeptFreed, Last: batch.Stored{Sequence: 5, AppendTime: start}}),
+		stored("control_adopted", "a shard that was added to a queue opens", batch.Adopted{}),
+		stored("refused_entry_adopted_bytes", "a byte in an entry without fields", bytesEntry{batch.TypeAdopted, "\x00"}),
 		stored("refused_entry_kept_status", "an unknown status", batch.KeptProducer{ID: 9, Status: batch.KeptRemoved + 1}),
 		stored("refused_entry_kept_id", "no id", batch.KeptProducer{}),
 		stored("refused_entry_hashes_count", "more hashes than there are bytes", bytesEntry{batch.TypeDedupHashes, "\x00\x020123456789abcdef\x00\x00"}),
@@ -137,6 +139,8 @@ func idEntryMeaning(e batch.Entry) map[string]any {
 			rows = append(rows, map[string]any{"sequence": r.Sequence, "losers": losersMeaning(r.Fates)})
 		}
 		return map[string]any{"type": "producer_fates", "id": e.ID, "rows": rows}
+	case batch.Adopted:
+		return map[string]any{"type": "adopted"}
 	case batch.KeptProducer:
 		return map[string]any{
 			"type": "kept_producer", "id": e.ID, "state": e.State.String(), "status": e.Status, "sequence": e.Last.Sequence,

@@ -332,6 +332,8 @@ func entryName(e batch.Entry) string {
 		return "producer_fates"
 	case batch.KeptProducer:
 		return "kept_producer"
+	case batch.Adopted:
+		return "adopted"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }
