@@ -275,6 +275,12 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 		// empty filter also selects every message, but only from there on.
 		settings.Filter = &batch.KeyFilter{}
 	}
+	c.add(x, settings, cursor)
+	return &Done{Group: x.Group, Count: 1, Created: true}, nil
+}
+
+// add creates the group that x names. cursor is the offset that x.Cursor stands for.
+func (c *commands) add(x *Command, settings batch.GroupSettings, cursor uint64) *Group {
 	c.env.withholdDropped(&settings)
 	settings.DeleteAfter = permanentIfZero(settings.DeleteAfter)
 	e := batch.Group{
@@ -292,7 +298,7 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 	g := c.groups.byID[e.ID]
 	g.skip(cursor)
 	c.started(cursor)
-	return &Done{Group: x.Group, Count: 1, Created: true}, nil
+	return g
 }
 
 // commandIDs remembers the IDs of applied commands in order to detect retries.

@@ -126,10 +126,10 @@ func (l *lane) commandOf(f *wire.GroupCommand, patterns []string) *shard.GroupCo
 	return x
 }
 
-// shardCount returns a log's number of shards, or 0 if the log has been deleted.
+// shardCount returns a log's number of shards, including announced ones, or 0 if the log has been deleted.
 func (l *lane) shardCount(id batch.LogID) uint32 {
 	if info := logOf(l.conn.srv.cfg.Table.Load(), id); info != nil {
-		return uint32(info.Shards)
+		return uint32(max(info.Shards, info.NextShards))
 	}
 	return 0
 }
@@ -191,7 +191,13 @@ func (l *lane) command(corr uint64, s *host.Shard, f *wire.GroupCommand, x *shar
 			l.sendError(corr, a.Err)
 			return
 		}
-		l.send(corr, &wire.GroupDone{GroupID: a.Done.Group, Count: a.Done.Count, Again: a.Done.Again, Created: a.Done.Created})
+		cfg := &l.conn.srv.cfg
+		shards, err := ShardsAfterCommand(f, logOf(cfg.Table.Load(), f.Log), cfg.Peers != nil)
+		if err != nil {
+			l.sendError(corr, err)
+			return
+		}
+		l.send(corr, &wire.GroupDone{GroupID: a.Done.Group, Count: a.Done.Count, Again: a.Done.Again, Created: a.Done.Created, Shards: shards})
 	})
 	x.To = to
 	if refused := s.Post(x, to); refused != nil {
@@ -202,7 +208,7 @@ func (l *lane) command(corr uint64, s *host.Shard, f *wire.GroupCommand, x *shar
 
 // groupQuery reports the state of groups. It runs asynchronously because it may scan the backlog.
 func (l *lane) groupQuery(ctx context.Context, corr uint64, f *wire.GroupQuery) error {
-	s, patterns, err := l.mayGroupOfKeys(f.Log, f.Shard)
+	s, patterns, err := l.mayQuery(f)
 	if err != nil {
 		return l.lane.Send(l.frameError(corr, err))
 	}

@@ -14,11 +14,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// The control plane adds shards to a stream only after every broker has applied its announcement. From
+// The control plane adds shards to a log only after every broker has applied its announcement. From
 // the announcement on, a broker therefore:
 //
-//  1. treats the stream as scattered (see scatter.go), because a key's old records stay where they are;
-//  2. reports the number of shards with each Newest, so that a reader asks all of them.
+//  1. treats the log as scattered (see scatter.go), because a key's old records stay where they are;
+//  2. reports the number of shards with each Newest, so that a reader asks all of them;
+//  3. reports it with each command for a queue's groups (see adoption.go).
 
 // keysMoved reports whether shards have been added to a log, or are about to be.
 func keysMoved(info *control.Log) bool { return info != nil && info.FirstShards != 0 }
@@ -35,7 +36,7 @@ func (s *Server) shardsToAsk(read *host.Shard) (uint32, error) {
 	case !keysMoved(info):
 		return 0, nil
 	case info.NextShards != 0 && s.cfg.Peers != nil: // other brokers may store records in them already
-		return 0, code.New(code.Unavailable, "shards are being added to the stream").Retry(retryOpening)
+		return 0, code.New(code.Unavailable, "shards are being added to the log").Retry(retryOpening)
 	default:
 		return uint32(info.Shards), nil
 	}

@@ -186,6 +186,7 @@ func (s *Server) Serve(ctx context.Context, ls []session.Listener, grace time.Du
 		s.wg.Go(func() { s.readers.run(accepting) })
 	}
 	s.wg.Go(func() { s.growth.run(accepting, s.cfg.Table) })
+	s.wg.Go(func() { s.adoptAll(accepting) })
 	s.wg.Go(func() { s.watchForStalls(accepting) })
 	err := s.acceptAll(accepting, ls)
 	stop()

@@ -27,7 +27,7 @@ type Peers struct {
 	// Outage returns how long the control plane has been unreachable, or zero. A token that expired
 	// within that time, and within TokenGrace, may open a connection. If it is nil, none may.
 	Outage func() time.Duration
-	// RelayToken returns the token with which another broker accepts Scatter and Survey from this one.
+	// RelayToken returns the token with which another broker accepts Scatter, Survey and an adoption's GroupQuery.
 	// met is false until that broker has been reached.
 	RelayToken func(node string) (token string, met bool)
 	// InTransit reports whether a shard's batches wait for a link that makes progress. It may be nil.

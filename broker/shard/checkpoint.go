@@ -35,6 +35,7 @@ func (c *Core) resetTables() {
 	c.log.gens = nil
 	c.log.tier = tiering{}
 	c.log.skips = skipList{}
+	c.log.adoption = 0
 	c.placements = placements{}
 	c.queue.groups = c.queue.newGroups()
 }
@@ -127,6 +128,8 @@ func (c *Core) replayControl(b batch.Batch) error {
 			c.log.tier.add(batch.TierRow(e))
 		case batch.Skipped:
 			c.log.skips.restore(e)
+		case batch.Adopted:
+			c.log.adoption = adoption(b.Sequence() + 1)
 		case batch.Generations:
 			c.log.gens = nil
 			for _, g := range e.Table {

@@ -58,6 +58,8 @@ type Config struct {
 
 	// Shard is the shard's number among the log's Shards, which divide the limits of each throttle. Zero Shards means 1.
 	Shard, Shards uint32
+	// Added is set if the shard was added to a queue. It is then closed until [Adopt].
+	Added bool
 
 	GroupLimits group.Limits
 	GroupMemory *group.Budget // shared by the node's shards; nil for no limit

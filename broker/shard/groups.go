@@ -137,8 +137,9 @@ func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 	case *GroupCommand:
 		q.command(now, ev, eff)
 	case *Inspect:
-		q.step(now, eff, func() { ev.Look(q.groups.View()) })
-		q.replies.respondAfterPending(Answer{To: ev.To, Err: q.log.lost}, eff)
+		q.inspect(now, ev, eff)
+	case *Adopt:
+		q.adopt(now, ev, eff)
 	case *AwaitCall:
 		q.awaitCall(now, ev, eff)
 	case *GroupsScanned:
@@ -193,7 +194,7 @@ func (q *groupDriver) check() *code.Error {
 }
 
 func (q *groupDriver) join(now int64, ev *JoinGroup, eff *Effects) {
-	a := Answer{To: ev.To, Err: cmp.Or(q.check(), q.log.readOnly, q.log.checkJoin())}
+	a := Answer{To: ev.To, Err: cmp.Or(q.check(), q.log.checkOpen(), q.log.readOnly, q.log.checkJoin())}
 	if a.Err == nil {
 		q.step(now, eff, func() { a.Joined, a.Err = q.groups.Join(ev.Group, ev.Consumer) })
 	}
@@ -249,7 +250,7 @@ func (q *groupDriver) extend(now int64, ev *ExtendClaims, eff *Effects) {
 }
 
 func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
-	a := Answer{To: ev.To, Err: q.check()}
+	a := Answer{To: ev.To, Err: cmp.Or(q.check(), q.log.checkOpen())}
 	if v := q.verdicts.ofCommand(ev.ID); v != nil && a.Err == nil {
 		a.Err = v.err()
 	}

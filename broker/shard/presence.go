@@ -136,6 +136,8 @@ func (t *lasts) admit(ev *SetLast) *code.Error {
 	switch {
 	case t.log.lost != nil:
 		return t.log.lost
+	case t.log.closed():
+		return t.log.checkOpen()
 	case t.log.full:
 		return code.New(code.StorageFull, "storage is full: free space to resume publishing")
 	case size > batch.MaxLast:

@@ -179,6 +179,8 @@ func (c *Core) admit(p *Publish) *code.Error {
 	switch {
 	case c.log.lost != nil:
 		return c.log.lost
+	case c.log.closed(): // before the producer's checks, so that all its batches in flight get the same refusal
+		return c.log.checkOpen()
 	case p.Level > AckQuorum:
 		return code.New(code.BadRequest, "ack level %d is unknown: use none, leader or quorum", p.Level)
 	case p.Level > c.cfg.Rule:

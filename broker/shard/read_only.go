@@ -15,7 +15,7 @@ import (
 //     which is stored is acknowledged again.
 //   - Ticks, last wills, deliveries, expiry and retention wait.
 //   - Upkeep that takes no offset and acknowledges nothing may still append: an opening, a tier's row,
-//     or a compaction that has begun. A copy without those batches has lost nothing.
+//     an adoption, or a compaction that has begun. A copy without those batches has lost nothing.
 //   - So may the skip to [Config.SkipTo], because the leader of such a copy would repeat it.
 type ReadOnly struct{ Refusal *code.Error }
 

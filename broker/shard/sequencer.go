@@ -38,6 +38,7 @@ type sequencer struct {
 	fork      fork
 	repairs   Repairs
 	skips     skipList
+	adoption  adoption
 
 	openings   *batch.Generations // copy of gens that views share
 	lastShared generation         // last of gens when that copy was made
@@ -190,6 +191,7 @@ func (seq *sequencer) checkpointEntries() []batch.Entry {
 	entries = append(entries, seq.forkEntries()...)
 	entries = append(entries, seq.repairs.entries()...)
 	entries = append(entries, seq.skips.entries()...)
+	entries = append(entries, seq.adoption.entries()...)
 	entries = append(entries, seq.tierEntries()...)
 	return append(entries, seq.tables.snapshot()...)
 }
@@ -270,6 +272,7 @@ func (seq *sequencer) cut(at uint64) {
 	seq.pending = seq.pending[:keep]
 	seq.cutMoves(at)
 	seq.tier.cut(at)
+	seq.adoption.cut(at)
 	seq.skips.cut(seq.nextOffset, seq.lastAppend)
 }
 

@@ -24,6 +24,7 @@ type View struct {
 	Lasts       int
 	Uncommitted int
 	Groups      int
+	Closed      bool            // the shard was added to a queue, and waits for [Adopt]
 	Routing     bool            // a group has messages that are yet to be compared with its filter
 	LastLoss    uint64          // latest generation that may have begun without some committed records, or 0
 	Fork        uint64          // first generation whose records may reuse offsets, or 0; constant within a generation
@@ -57,6 +58,7 @@ func (c *Core) View() View {
 		Unreadable: c.slots.releases.unreadable(),
 		Trimmed:    c.log.horizon.trimmed,
 
+		Closed:        c.log.closed(),
 		Fork:          c.log.forkGeneration(),
 		Repairs:       c.log.repairs,
 		Routing:       c.queue.groups.Routing(),

@@ -33,8 +33,8 @@ type Hello struct {
 	Cluster     string                `json:"cluster"`
 	Node        string                `json:"node"`
 	Incarnation brokerapi.Incarnation `json:"incarnation"`
-	// Relay is a secret token with which the receiver may send Scatter, Survey, Slot and ListenerCall to
-	// the broker's client port. It grants nothing else but the broker's PeerGrant.
+	// Relay is a secret token with which the receiver may send Scatter, Survey, Slot, ListenerCall and an
+	// adoption's GroupQuery to the broker's client port. It grants nothing else but the broker's PeerGrant.
 	Relay string `json:"relay,omitempty"`
 }
 

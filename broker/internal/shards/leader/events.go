@@ -94,7 +94,7 @@ func fromClient(e shard.Event) bool {
 		*shard.OpenCursor, *shard.CommitCursors, *shard.DeleteCursor, *shard.SetLast, *shard.Trim, shard.WantKeys,
 		shard.RaisePlacement, shard.ChangePlacement, *shard.ChangeSlot, *shard.AwaitEnd, *shard.ChangeSchedule, *shard.ListSchedules,
 		*shard.Upload, *shard.ReplaceRows, *shard.AcceptLoss, *shard.AgeOut, *shard.AwaitCall, *shard.Compact,
-		shard.ReadKept, shard.ForgetKept:
+		shard.ReadKept, shard.ForgetKept, *shard.Adopt:
 		return true
 	}
 	return false

@@ -154,6 +154,7 @@ func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, cfg Config) *Loo
 	s.times = timeindex.New(shardlog.Indexed{Log: &s.log}, opts)
 
 	s.cfg.Shard = ref.Shard
+	s.cfg.Added = s.cfg.KeepUnsettled && l.FirstShards != 0 && int(ref.Shard) >= l.FirstShards
 	s.cfg.Read = s.log.ReadRecord
 	s.cfg.Zone = f.Zones.Load
 	if name := l.FullName(); f.Charge != nil {
