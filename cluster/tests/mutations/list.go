@@ -57,6 +57,7 @@ func mutations() []mutation {
 	}
 	all = append(all, fileReplacementRules()...)
 	all = append(all, keptProducerRules()...)
+	all = append(all, adoptionRules()...)
 	all = append(all, postgresOutboxRules()...)
 	all = append(all, processorLossRules()...)
 	all = append(all, sharedBatchClientRules()...)

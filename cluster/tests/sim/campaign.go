@@ -28,11 +28,13 @@ type Campaign struct {
 	Sharded bool
 	// Processor sets [Options.Processor] for every seed.
 	Processor bool
+	// Growth sets [Options.Growth] for every seed.
+	Growth bool
 }
 
 // Options returns the options of each run.
 func (c Campaign) Options() Options {
-	return Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import, Sharded: c.Sharded, Processor: c.Processor}
+	return Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import, Sharded: c.Sharded, Processor: c.Processor, Growth: c.Growth}
 }
 
 // Summary is the outcome of a [Campaign].

@@ -147,16 +147,23 @@ func (l sourceLane) Take(s *host.Shard, h *group.Hand) {
 	if p.dead {
 		return
 	}
-	ack := &group.Settlement{Group: h.Group, Resets: h.Resets, Generation: s.View().Generation}
 	for _, it := range h.Items {
 		if _, ok := slices.BinarySearch(x.wanted, it.Offset); !ok {
 			x.w.violate("Q1 %s: got offset %d, which is none of its messages", x, it.Offset)
 		}
 		x.delivered[it.Offset] = true
+	}
+	p.ackAfter(x.w.latency(), s, h)
+}
+
+// ackAfter counts a delivery, and acks its messages after a delay.
+func (p *process) ackAfter(delay time.Duration, s *host.Shard, h *group.Hand) {
+	ack := &group.Settlement{Group: h.Group, Resets: h.Resets, Generation: s.View().Generation}
+	for _, it := range h.Items {
 		ack.Tokens = append(ack.Tokens, group.Token{Op: group.Ack, HandOut: it.HandOut, Offset: it.Offset})
 	}
-	x.w.delivered += len(h.Items)
-	p.after(x.w.latency(), "ack", func() {
+	p.w.delivered += len(h.Items)
+	p.after(delay, "ack", func() {
 		if s.Post(&shard.Settle{List: []*group.Settlement{ack}}, nil) == nil { // otherwise the claims expire
 			p.wake(s)
 		}

@@ -28,6 +28,7 @@ type plan struct {
 	aimed     bool          // fail the writes of selected requests; see failNextWrite
 	driven    bool          // a [queueDriver] is the only client, and injects the faults
 	processes bool          // the logs are those of a [processing]
+	grows     bool          // the logs are the shards of a [growth]
 
 	limits     shard.Limits
 	groupBytes int64

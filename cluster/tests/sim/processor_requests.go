@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// This file sends the requests of the processor workload. Each attempt has a connection of its own, so attempts
-// overtake each other freely.
+// This file sends the requests of the processor and growth workloads. Each attempt has a connection of its own,
+// so attempts overtake each other freely.
 
 // reply is the response to one attempt. Its Result has no outcome yet.
 type reply struct {
@@ -57,7 +57,7 @@ func (w *world) exchange(l *ledger, r request, done func(reply)) {
 	w.after(patience, "timeout", func() { a.broken(nil) })
 }
 
-func (a *attempt) String() string { return "a client of the processor workload" }
+func (a *attempt) String() string { return "a client with one request" }
 
 func (a *attempt) end(r reply) {
 	done := a.done

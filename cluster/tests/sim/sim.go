@@ -21,6 +21,7 @@
 // The sharded workload, [Options.Sharded], has only such workers, and gives each several shards and lanes.
 // The import workload, [Options.Import], checks each result against its source.
 // The processor workload, [Options.Processor], compares the final logs with the runs of a processor's handler.
+// The growth workload, [Options.Growth], adds shards to a queue, and checks each shard's groups and jobs.
 package sim
 
 import (
@@ -45,13 +46,16 @@ type Options struct {
 	Import bool
 	// Sharded selects the sharded workload, whose workers consume several shards. It overrides Queue.
 	Sharded bool
-	// Processor selects the processor workload, which checks that each record takes effect once. It overrides all others.
+	// Processor selects the processor workload, which checks that each record takes effect once. It overrides those above.
 	Processor bool
+	// Growth selects the growth workload, which adds shards to a queue. It overrides all others.
+	Growth bool
 }
 
 // Flags returns the flags of the command simulate that select these options.
 func (o Options) Flags() string {
-	return fmt.Sprintf("--cluster=%t --queue=%t --import=%t --sharded=%t --processor=%t", o.Cluster, o.Queue, o.Import, o.Sharded, o.Processor)
+	return fmt.Sprintf("--cluster=%t --queue=%t --import=%t --sharded=%t --processor=%t --growth=%t",
+		o.Cluster, o.Queue, o.Import, o.Sharded, o.Processor, o.Growth)
 }
 
 // Result is the outcome of one seed.
@@ -149,6 +153,8 @@ func newWorld(seed uint64, o Options) *world {
 		replication: map[string]int{},
 	}
 	switch {
+	case o.Growth:
+		w.plan = drawGrowthPlan(w.rng, o.Cluster)
 	case o.Processor:
 		w.plan = drawProcessorPlan(w.rng, o.Cluster)
 	case o.Import:
@@ -194,6 +200,10 @@ func (w *world) play() {
 	w.logf("plan %s", &w.plan)
 	for _, n := range w.nodes {
 		n.boot()
+	}
+	if w.plan.grows {
+		w.playGrowth()
+		return
 	}
 	if w.plan.processes {
 		w.playProcessor()

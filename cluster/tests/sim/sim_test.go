@@ -20,7 +20,7 @@ func TestMain(m *testing.M) {
 func TestSeedsReplay(t *testing.T) {
 	for seed := range seeds(14, 200) {
 		o := sim.Options{Cluster: seed%4 > 0, Queue: seed%8 >= 6 || seed%8 == 0, Import: seed%16 == 13, Sharded: seed%16 == 4}
-		o.Processor = seed%16 == 12
+		o.Processor, o.Growth = seed%16 == 12, seed%16 == 11
 		a := sim.Run(seed, o)
 		o.Trace = func(string) {}
 		if b := sim.Run(seed, o); a.Hash != b.Hash || a.Steps != b.Steps {

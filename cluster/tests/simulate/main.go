@@ -43,6 +43,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	flags.BoolVar(&c.Import, "import", false, "import a log with gaps in its offsets, and compare what readers and groups get with it")
 	flags.BoolVar(&c.Sharded, "sharded", false, "run workers that consume several shards over several lanes, and check the promises about their jobs")
 	flags.BoolVar(&c.Processor, "processor", false, "run a processor with competing owners, and check that each record takes effect once")
+	flags.BoolVar(&c.Growth, "growth", false, "add shards to a queue while its groups change, and check that no shard lacks a group or loses a job")
 	minutes := flags.Float64("minutes", 0, "run for this many minutes, or until --seeds if that is given")
 	seed := flags.Uint64("seed", 0, "run this one seed")
 	trace := flags.Bool("trace", false, "with --seed: print every event")
@@ -85,8 +86,8 @@ func check(c sim.Campaign, given map[string]bool, rest []string) error {
 		return fmt.Errorf("--workers %d: want 1 to 4096", c.Workers)
 	case c.For < 0:
 		return errors.New("--minutes must not be below zero")
-	case c.Queue && c.Import, c.Sharded && (c.Queue || c.Import), c.Processor && (c.Queue || c.Import || c.Sharded):
-		return errors.New("--queue, --import, --sharded and --processor exclude each other")
+	case len(slices.DeleteFunc([]bool{c.Queue, c.Import, c.Sharded, c.Processor, c.Growth}, func(set bool) bool { return !set })) > 1:
+		return errors.New("--queue, --import, --sharded, --processor and --growth exclude each other")
 	case given["seed"] && (given["seeds"] || given["from"] || given["minutes"]):
 		return errors.New("--seed excludes --seeds, --from and --minutes")
 	case given["trace"] && !given["seed"]:
