@@ -156,6 +156,14 @@ func TestRepairedShardAdoptsAgainAndKeepsItsProgress(t *testing.T) {
 	}
 }
 
+func TestRestoredShardAdoptsAfterItsSkip(t *testing.T) {
+	r := addedShard(t, Config{SkipTo: 1000})
+	r.step(Time{})
+	r.adopt(original("g", 7))
+	r.push(batch.Record{})
+	r.wantOffsets(r.join(), 1000)
+}
+
 func TestAdoptionIgnoresTheLimitOnGroups(t *testing.T) {
 	r := addedShard(t, Config{GroupLimits: group.Limits{Groups: 1}})
 	if r.adopt(original("a", 1), original("b", 2)); r.c.View().Groups != 2 {
