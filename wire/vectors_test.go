@@ -421,6 +421,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeGroupCommand, FlagKeep, "keep"},
 		{TypeScheduleCommand, FlagKeep, "keep"},
 		{TypeGroupInfos, FlagUnmatched, "unmatched"},
+		{TypeGroupDone, FlagShardCount, "shards"},
 		{TypeGroupQuery, FlagCount, "count_below"},
 		{TypeGroupInfos, FlagCounted, "messages"},
 		{TypeGroupInfos, FlagCounted, "exact"},

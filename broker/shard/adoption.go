@@ -69,6 +69,7 @@ func (seq *sequencer) checkOpen() *code.Error {
 func (q *groupDriver) adopt(now int64, ev *Adopt, eff *Effects) {
 	a := Answer{To: ev.To, Err: q.check()}
 	if a.Err == nil && q.log.closed() && q.log.adoption == 0 {
+		q.open(q.log.at(now)) // first, because it restarts the lifetimes of temporary groups
 		unused := q.log.nextOffset == 0
 		q.log.beginControl(now, entrySize*int64(len(ev.Groups)+1), eff)
 		q.step(now, eff, func() {

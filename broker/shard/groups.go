@@ -278,18 +278,23 @@ func (q *groupDriver) awaitsGroup(ev *GroupCommand, err *code.Error) bool {
 	return err.Code == code.NotFound && !q.cfg.KeepUnsettled && ev.Name != "" && ev.Op != group.Delete
 }
 
-// turn lets the groups expire claims and deliver messages.
-func (q *groupDriver) turn(now int64, mayAppend bool, eff *Effects) {
-	if q.log.lost != nil {
-		return
-	}
-	at := q.log.at(now)
+// open tells the groups that this leader has begun, unless it has done so.
+func (q *groupDriver) open(at int64) {
 	if !q.opened {
 		q.opened = true
 		q.groups.Commit(q.log.mark)
 		q.groups.SetPredecessor(q.log.gens.before(q.cfg.Generation))
 		q.groups.Open(at)
 	}
+}
+
+// turn lets the groups expire claims and deliver messages.
+func (q *groupDriver) turn(now int64, mayAppend bool, eff *Effects) {
+	if q.log.lost != nil {
+		return
+	}
+	at := q.log.at(now)
+	q.open(at)
 	for range 4 { // the next step handles any remaining work
 		if !q.groups.Wants(at) {
 			return

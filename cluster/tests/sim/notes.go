@@ -38,7 +38,7 @@ func (p *plan) drawNotes(rng *rand.Rand) {
 	p.noteBytes = 1<<10 + rng.Int64N(3<<10)
 	for i := range p.logs {
 		l := &p.logs[i]
-		if p.driven || l.tiered || l.MaxBytes > 0 || rng.IntN(4) == 0 {
+		if p.driven || p.grows || l.tiered || l.MaxBytes > 0 || rng.IntN(4) == 0 {
 			continue
 		}
 		l.SegmentBytes = oneOf[int64](rng, 32<<10, 1<<20)
