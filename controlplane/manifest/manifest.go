@@ -73,6 +73,7 @@ type Plan struct {
 	catalog     control.Manifest // the file without its groups and schedules
 	catalogDiff control.Diff
 	newLogs     map[string]bool // full names of the logs that the plan creates
+	growing     []Log           // queues that get more shards
 	changed     bool            // set once Apply has made a change
 }
 
@@ -89,6 +90,9 @@ func NewPlan(ctx context.Context, c Cluster, f File) (_ *Plan, err error) {
 	}
 	p.Diff = p.catalogDiff
 	if p.Diff.Losses, err = lossesOfLogs(p.Diff.Changes); err != nil {
+		return nil, err
+	}
+	if err := p.addGrowth(ctx, f); err != nil {
 		return nil, err
 	}
 	if err := p.addGroups(ctx, f); err != nil {
@@ -127,7 +131,10 @@ func (p *Plan) Apply(ctx context.Context, confirm func(loss string) error) error
 		return err
 	}
 	p.changed = len(p.catalogDiff.Changes) > 0
-	err := p.applyGroups(ctx)
+	err := p.awaitAddedShards(ctx)
+	if err == nil {
+		err = p.applyGroups(ctx)
+	}
 	if err == nil {
 		err = p.applySchedules(ctx)
 	}

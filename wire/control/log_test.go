@@ -245,7 +245,7 @@ func TestKeepChangesOneWay(t *testing.T) {
 		t.Errorf("in memory: %v", ps)
 	}
 	cache, _ := (&CacheSpec{Name: "x"}).Log("t", "n")
-	if ps := (&LogPatch{Shards: new(2)}).Apply(&cache); len(ps) != 1 || !strings.Contains(ps[0].Message, "create a new cache") {
+	if ps := (&LogPatch{Shards: new(2)}).Apply(&cache); len(ps) != 1 || !strings.Contains(ps[0].Message, "caches.md#more-shards") {
 		t.Errorf("shards of a cache: %v", ps)
 	}
 }

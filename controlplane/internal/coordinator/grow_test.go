@@ -17,9 +17,9 @@ import (
 
 // startGrowth asks for n shards, and returns a function that runs the cluster until the request ends.
 func (r *rig) startGrowth(n int) (result func() error) {
-	done := make(chan error, 1)
+	done, preset := make(chan error, 1), r.snapshot().Logs[0].Preset
 	go func() {
-		_, err := r.Logs().Update(r.ctx, control.PresetStream, orders, 0, control.LogPatch{Shards: &n, MoveKeys: true})
+		_, err := r.Logs().Update(r.ctx, preset, orders, 0, control.LogPatch{Shards: &n, MoveKeys: true})
 		done <- err
 	}()
 	synctest.Wait()
@@ -139,4 +139,25 @@ func TestMergeOfARestoredCatalogLosesNoShard(t *testing.T) {
 		merge(small, small.Logs[0].Version)
 		r.expectShards(2, 3, 0)
 	})
+}
+
+func TestQueueGrowsOnlyAtFormat10(t *testing.T) {
+	for _, l := range []control.Log{{Preset: control.PresetQueue}, {Preset: control.PresetStream, Keep: control.KeepUnsettled}} {
+		l.Shards, l.Replicas = 2, 3
+		withRig(t, 3, l, func(r *rig) {
+			raise := func(version, next control.Format) {
+				r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error {
+					tx.RaiseFormat(version, next)
+					return nil
+				}))
+			}
+			r.refused(r.startGrowth(4)(), code.Unsupported, "margay format raise 10")
+			r.expectShards(0, 2, 0)
+			raise(0, control.FormatSharedIDs)
+			r.refused(r.startGrowth(4)(), code.Unsupported, "margay format raise 10") // the rise is unfinished
+			raise(control.FormatSharedIDs, 0)
+			r.must(r.startGrowth(4)())
+			r.expectShards(2, 4, 0)
+		})
+	}
 }

@@ -34,6 +34,8 @@ type collection struct {
 	created [2]string
 	changed string
 	garbage string // what the command compact erases; empty if there is no such command
+	// oneShard says what one shard holds and serves. Its figures are those of docs/benchmarks/versus.md.
+	oneShard string
 	// The limits shown in a text listing: names and values.
 	boundNames []string
 	bounds     func(*control.LogDocument) []string
@@ -97,6 +99,9 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 		},
 	}
 	for _, s := range k.settings() {
+		if s.Name == "shards" {
+			s.Help += "; " + k.oneShard
+		}
 		set.Define(cmd, s.Setting, true)
 	}
 	cmd.Flags().BoolVar(&topic, "kafka-topic", false, "allow any name that a Kafka topic can have, such as Payments.EU")
@@ -182,17 +187,18 @@ func (a *app) logUpdateCommand(k collection) *cobra.Command {
 			if given := set.CopyTo(&patch); len(given) == 0 {
 				return exit.Misuse("nothing to change: name at least one setting")
 			}
+			if patch.Shards != nil { // the server waits for every broker
+				a.Global.AllowMoreTime(cmd)
+			}
 			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				return a.updateLog(cmd, &logChange{c, k, tenant, namespace, name, version}, patch)
 			})
 		},
 	}
 	for _, s := range k.settings() {
-		if s.Name == "shards" && k.preset == control.PresetStream {
-			s.Help, s.CreateOnly = "higher number of shards (partitions); the new ones start empty; needs --move-keys", false
-			cmd.Flags().BoolVar(&patch.MoveKeys, "move-keys", false, command.MoveKeysHelp)
-		}
-		if !s.CreateOnly {
+		if s.Name == "shards" {
+			k.defineShards(cmd, &set, s.Setting, &patch.MoveKeys)
+		} else if !s.CreateOnly {
 			set.Define(cmd, s.Setting, false)
 		}
 	}
@@ -210,6 +216,11 @@ func (a *app) updateLog(cmd *cobra.Command, l *logChange, patch control.LogPatch
 		d, err := l.client.Logs(l.kind.preset).Update(cmd.Context(), l.tenant, l.namespace, l.name, l.version, patch)
 		if err != nil {
 			return l.about(cmd.Context(), err)
+		}
+		if patch.Shards != nil {
+			if err := l.awaitAddedShards(cmd.Context(), &d); err != nil {
+				return err
+			}
 		}
 		return a.printLog(l.kind, &d)
 	})
@@ -343,9 +354,15 @@ func (a *app) lossOfUpdate(cmd *cobra.Command, l *logChange, p *control.LogPatch
 	for _, s := range control.LogSettings() {
 		s.Set(&next, cmp.Or(s.Get(p), s.Get(&d)))
 	}
-	lost := control.LossOfLogUpdate(&d, &next)
-	if lost != "" {
+	losses, err := l.lossesOfGrowth(cmd.Context(), &d, p)
+	if err != nil {
+		return "", err
+	}
+	if lost := control.LossOfLogUpdate(&d, &next); lost != "" {
+		losses = append(losses, lost)
+	}
+	if len(losses) > 0 {
 		l.version = cmp.Or(l.version, d.Version)
 	}
-	return lost, nil
+	return strings.Join(losses, ", and "), nil
 }

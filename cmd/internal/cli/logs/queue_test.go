@@ -3,10 +3,14 @@
 package logs_test
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"margay.dev/cmd/internal/cli/clitest"
+	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -76,5 +80,22 @@ func TestQueueFailures(t *testing.T) {
 		if got.Code != test.exit || got.Out != "" || !strings.Contains(got.Err, test.says) {
 			t.Errorf("%s: %+v, want exit %d and %q", test.args, got, test.exit, test.says)
 		}
+	}
+}
+
+// A shard that is still closed responds to no query of groups.
+func TestGrowthOfAQueueSucceedsOnlyOnceItsShardsAreOpen(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/groups") {
+			(&clitest.Plane{Problem: code.New(code.Timeout, "shard 3 is opening")}).ServeHTTP(w, r)
+			return
+		}
+		json.NewEncoder(w).Encode(control.Queue{Name: "emails", Shards: 4, FirstShards: 1, Keep: control.KeepUnsettled})
+	}))
+	defer server.Close()
+	shell := clitest.Shell{Env: map[string]string{"MARGAY_ADDRESS": server.URL, "MARGAY_TOKEN": "secret"}}
+	got := shell.Run(t.Context(), "queue", "update", "emails", "--shards=4", "--move-keys")
+	if got.Code != exit.Unknown || !strings.Contains(got.Err, "shard 3 is opening") || !strings.Contains(got.Err, "the shards were added") {
+		t.Errorf("got %+v", got)
 	}
 }

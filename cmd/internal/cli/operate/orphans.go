@@ -48,7 +48,8 @@ func (a *app) attachCommand() *cobra.Command {
 
 Give the log's original kind and number of shards. A shard that never held a record has no
 directory, so the number cannot be derived, and a wrong one sends keys to the wrong shards. If
-shards were added to the stream, also give --first-shards, or reads by key miss older records.
+shards were added to the log, also give --first-shards. Otherwise reads by key miss older records,
+and a queue can get each schedule twice, or lose the messages of a shard that still lacks its groups.
 
 Several shards also need the original --partitioner. The defaults are xxh64 for a cache, and murmur2
 for other logs and for Kafka topics. The changelog says which default a log had before an upgrade.`,
@@ -74,7 +75,7 @@ for other logs and for Kafka topics. The changelog says which default a log had 
 	}
 	cmd.Flags().StringVar(&preset, "as", "", "original kind of the log: stream, cache or queue")
 	cmd.Flags().IntVar(&shards, "shards", 0, "number of shards that the log had")
-	cmd.Flags().IntVar(&firstShards, "first-shards", 0, "for a stream that had shards added: the number that it was created with")
+	cmd.Flags().IntVar(&firstShards, "first-shards", 0, "for a log that had shards added: the number that it was created with")
 	cmd.Flags().StringVar(&partitioner, "partitioner", "", "for several shards: the hash that the log had, murmur2 or xxh64")
 	command.Complete(cmd, "as", presets...)
 	command.Complete(cmd, "partitioner", control.PartitionerXXH64, control.PartitionerMurmur2)
