@@ -34,6 +34,9 @@ func (r *logRun) putKeys(ctx context.Context, shards []*shard) (err error) {
 	if err := r.checkNoProcessor(ctx, shards); err != nil {
 		return err
 	}
+	if err := r.skipVersions(ctx, shards); err != nil {
+		return err
+	}
 	p := &putter{logRun: r, publisher: r.client.Publisher(r.target.FullName())}
 	defer func() { err = cmp.Or(err, p.publisher.Close(ctx)) }()
 	p.window.count = p.count

@@ -7,7 +7,8 @@
 //  2. For each shard, the most recent copy among the source's directories is read. Its control entries say
 //     which records are deleted or settled.
 //  3. A stream or queue gets the records from a named producer, so a repeated run stores none twice. A cache
-//     gets the newest record of each key that the target has not changed since.
+//     gets the newest record of each key that the target has not changed since. If it is another log than
+//     the source, it first skips past the source's versions.
 //
 // This package is not an API: it changes freely between releases.
 package replay
@@ -99,7 +100,7 @@ func Run(ctx context.Context, target Target, o Options) ([]Result, error) {
 	}
 	results := []Result{}
 	for _, j := range jobs {
-		r := &logRun{job: j, client: target.Client, o: &o}
+		r := &logRun{job: j, client: target.Client, rest: target.REST, o: &o}
 		failure := r.run(ctx)
 		if err := ctx.Err(); err != nil {
 			return append(results, j.result), err
@@ -132,6 +133,7 @@ func (t Target) catalog(ctx context.Context) (brokerapi.Snapshot, error) {
 type logRun struct {
 	*job
 	client *client.Client
+	rest   *control.Client
 	o      *Options
 }
 

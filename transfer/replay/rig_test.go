@@ -218,11 +218,16 @@ func copyOf(t *testing.T, dir string) string {
 	return to
 }
 
+func (s *site) source() *copies.Client {
+	source := &copies.Client{REST: s.rest, TLS: &tls.Config{RootCAs: x509.NewCertPool()}, Timeout: time.Minute, Connect: s.Network().DialQUIC}
+	source.TLS.RootCAs.AppendCertsFromPEM([]byte(s.Context().CA))
+	return source
+}
+
 // follow runs a standby in dir until it has every write. The function that it returns catches up again, and stops it.
 func (s *site) follow(dir string) (stop func()) {
 	s.t.Helper()
-	source := &copies.Client{REST: s.rest, TLS: &tls.Config{RootCAs: x509.NewCertPool()}, Timeout: time.Minute, Connect: s.Network().DialQUIC}
-	source.TLS.RootCAs.AppendCertsFromPEM([]byte(s.Context().CA))
+	source := s.source()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
 	s.t.Cleanup(running.Wait)

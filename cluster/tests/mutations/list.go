@@ -52,7 +52,7 @@ func (c catcher) String() string {
 // mutations returns all mutations, from storage upwards.
 func mutations() []mutation {
 	var all []mutation
-	for _, part := range [][]mutation{storageRules(), journalRules(), damageRules(), backupRules(), tierRules(), tierStoreRules(), storeRecoveryRules(), forkRules(), skipRules(), tierCheckRules(), secondCopyRules(), lifecycleRules(), identityRules(), manifestRules(), keyIndexRules(), cacheRules(), replayRules(), logReplayRules(), historyRules(), cleanupRules(), erasureRules(), logRules(), lateRequestRules(), memoryRules(), deliveryRules(), leaderRules(), groupRules(), filterRules(), queueRules(), callRules(), scheduleRules(), limitRules(), consumeRules(), clientRules(), replicationRules(), hostElectionRules(), controlPlaneRules(), providerRules(), clockRules(), catalogRules(), joinRules(), kafkaRules(), simulatorRules()} {
+	for _, part := range [][]mutation{storageRules(), journalRules(), damageRules(), backupRules(), tierRules(), tierStoreRules(), storeRecoveryRules(), forkRules(), skipRules(), tierCheckRules(), secondCopyRules(), lifecycleRules(), identityRules(), manifestRules(), keyIndexRules(), cacheRules(), replayRules(), logReplayRules(), moreShardsRules(), historyRules(), cleanupRules(), erasureRules(), logRules(), lateRequestRules(), memoryRules(), deliveryRules(), leaderRules(), groupRules(), filterRules(), queueRules(), callRules(), scheduleRules(), limitRules(), consumeRules(), clientRules(), replicationRules(), hostElectionRules(), controlPlaneRules(), providerRules(), clockRules(), catalogRules(), joinRules(), kafkaRules(), simulatorRules()} {
 		all = append(all, part...)
 	}
 	all = append(all, fileReplacementRules()...)

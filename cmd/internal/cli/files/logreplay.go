@@ -48,9 +48,10 @@ deleted one, into a log that you have created, or with --offsets the records tha
 Records get new offsets, and keep their keys, values, headers, timestamps and priorities. They become due
 and expire at their original times. A queue gets no message that its groups had settled. A cache gets each
 key's newest value or deletion, unless the site has changed that key since. Dedup ids are kept, except in
-a cache or a stream with --keep newest.
+a cache or a stream with --keep newest. If such a log is not the source itself, its versions first skip
+past the source's, so that no stale compare-and-set succeeds.
 
-The command can be repeated, and resumes, except in a stream that has added shards. If some records
+The command can be repeated, and resumes, except in a stream or queue that has added shards. If some records
 could not be replayed, it says why and exits with code 4.`,
 		Example: `  margay log replay old-data --after promotion.json --context b.yaml --dry-run
   margay log replay standby --log orders
