@@ -47,8 +47,8 @@ func withPrimary(t *testing.T, test func(*testing.T, *switchRig)) {
 	})
 }
 
-func startPrimary(t *testing.T, dir string) *switchRig {
-	r := &switchRig{t: t, node: margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = dir }))}
+func startPrimary(t *testing.T, dir string, options ...margaytest.Option) *switchRig {
+	r := &switchRig{t: t, node: margaytest.Start(t, append(options, margaytest.With(func(c *node.Config) { c.Dir = dir }))...)}
 	network := r.node.Network()
 	target, err := url.Parse(r.node.HTTP())
 	r.must(err)
