@@ -45,9 +45,14 @@ type series struct {
 	log    batch.LogID // tells a log from an earlier one of the same name
 }
 
-// update adds the changes since the last call, and returns all counters.
-func (c *groupCounters) update(shards map[*host.Shard][]groupStats, table *router.Map, now time.Time) (all []prometheus.Metric) {
+// update adds the changes since the last call, and returns all counters. Of the shards' groups, only those in own
+// have a series. They are the groups that have gauges, because alerts compare the two.
+func (c *groupCounters) update(shards map[*host.Shard][]groupStats, own []named, table *router.Map, now time.Time) (all []prometheus.Metric) {
 	c.dropDeleted(shards, table)
+	hasSeries := make(map[groupKey]bool, len(own))
+	for i := range own {
+		hasSeries[groupKey{own[i].log, own[i].Name}] = true
+	}
 	c.seriesOf(groupKey{}, batch.LogID{}).ledAt = now // always exported, so that the metric names exist without groups
 	seen := make(map[shardGroup]batch.GroupTotals, len(c.seen))
 	for shard, groups := range shards {
@@ -55,7 +60,14 @@ func (c *groupCounters) update(shards map[*host.Shard][]groupStats, table *route
 		for i := 0; ok && i < len(groups); i++ {
 			g := &groups[i]
 			key := shardGroup{weak.Make(shard), g.ID}
-			s, before := c.seriesOf(groupKey{l.Name, g.Name}, shard.Ref.Log), c.seen[key]
+			name := groupKey{l.Name, g.Name}
+			// Below the limit, own lacks only the groups whose lease has lapsed, and those keep their series.
+			keeps := len(own) < namedGroups && c.series[name] != nil
+			if !hasSeries[name] && !keeps {
+				delete(c.series, name)
+				name = groupKey{}
+			}
+			s, before := c.seriesOf(name, shard.Ref.Log), c.seen[key]
 			for j, k := range c.kinds {
 				s.values[j] += k.of(&g.Recent) - min(k.of(&before), k.of(&g.Recent))
 			}
@@ -63,7 +75,10 @@ func (c *groupCounters) update(shards map[*host.Shard][]groupStats, table *route
 		}
 	}
 	c.seen = seen
-	maps.DeleteFunc(c.series, func(_ groupKey, s *series) bool { return now.Sub(s.ledAt) > keepCounters })
+	maps.DeleteFunc(c.series, func(_ groupKey, s *series) bool {
+		crowded := len(c.series) > namedGroups+1 // the groups that are led here come first
+		return now.Sub(s.ledAt) > keepCounters || (crowded && !s.ledAt.Equal(now))
+	})
 	for key, s := range c.series {
 		for j, k := range c.kinds {
 			all = append(all, prometheus.MustNewConstMetric(k.desc, prometheus.CounterValue, float64(s.values[j]), key.log, key.group))
@@ -96,9 +111,6 @@ func (c *groupCounters) seriesOf(key groupKey, log batch.LogID) *series {
 		c.series = map[groupKey]*series{}
 	}
 	if c.series[key] == nil {
-		if len(c.series) > namedGroups {
-			return c.series[groupKey{}]
-		}
 		c.series[key] = &series{values: make([]uint64, len(c.kinds)), log: log}
 	}
 	return c.series[key]

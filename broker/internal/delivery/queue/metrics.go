@@ -130,12 +130,13 @@ func (m *GroupMetrics) Describe(to chan<- *prometheus.Desc) {
 func (m *GroupMetrics) Collect(to chan<- prometheus.Metric) {
 	m.scraping.Lock()
 	shards := m.ask()
-	counted := m.counters.update(shards, m.table.Load(), m.wall())
+	all := m.sum(shards)
+	sortByRightToSeries(all)
+	counted := m.counters.update(shards, all[:min(len(all), namedGroups)], m.table.Load(), m.wall())
 	m.scraping.Unlock()
 	for _, c := range counted {
 		to <- c
 	}
-	all := m.sum(shards)
 	to <- prometheus.MustNewConstMetric(m.count, prometheus.GaugeValue, float64(len(all)))
 	now := m.wall().UnixMicro()
 	var rest groupStats // always exported, so that the metric names exist without groups
@@ -264,10 +265,36 @@ func (s *groupStats) exactRatio() float64 {
 type named struct {
 	log       string
 	logShards int
+	rank      int // position among the groups of its log; see [sortByRightToSeries]
 	groupStats
 }
 
-// sum adds up the shards of each group, in the order of their names.
+// urgency is highest for a group that an alert must name.
+func (g *named) urgency() int {
+	switch {
+	case g.Dead > 0, g.Recent.Lost > 0:
+		return 2
+	case g.work > 0:
+		return 1
+	}
+	return 0
+}
+
+// sortByRightToSeries lets the logs take turns, so that one with many groups cannot displace those of the others.
+// Each log begins with its most urgent groups.
+func sortByRightToSeries(all []named) {
+	slices.SortFunc(all, func(a, b named) int {
+		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(a.log, b.log), cmp.Compare(a.Name, b.Name))
+	})
+	ranked := map[string]int{}
+	for i := range all {
+		all[i].rank = ranked[all[i].log]
+		ranked[all[i].log]++
+	}
+	slices.SortStableFunc(all, func(a, b named) int { return cmp.Compare(a.rank, b.rank) })
+}
+
+// sum adds up the shards of each group.
 func (m *GroupMetrics) sum(shards map[*host.Shard][]groupStats) []named {
 	groups := map[groupKey]*named{}
 	table := m.table.Load()
@@ -289,7 +316,6 @@ func (m *GroupMetrics) sum(shards map[*host.Shard][]groupStats) []named {
 	for _, g := range groups {
 		out = append(out, *g)
 	}
-	slices.SortFunc(out, func(a, b named) int { return cmp.Or(cmp.Compare(a.log, b.log), cmp.Compare(a.Name, b.Name)) })
 	return out
 }
 
@@ -299,6 +325,7 @@ func (s *groupStats) add(o *groupStats) {
 	s.InFlight += o.InFlight
 	s.Delayed += o.Delayed
 	s.Dead += o.Dead
+	s.Recent.Lost += o.Recent.Lost
 	s.work += o.work
 	s.throttled += o.throttled
 	s.shards += o.shards
