@@ -178,9 +178,11 @@ func New(cfg Config) (*Broker, error) {
 	applyLimits(cfg.Limits, &in)
 	b.ingress = ingress.New(in)
 	b.ingress.RequireFormat(control.Format(cfg.Dir.Format()))
-	b.usage = usage.Meter{Host: b.host, Quotas: b.quotas, Held: b.ingress.CursorHeld}
+	b.usage = usage.Meter{
+		Host: b.host, Quotas: b.quotas, Table: table, Held: b.ingress.CursorHeld, Logger: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
+	}
 	if r := cmp.Or(cfg.ShardRegisterer, cfg.Registerer); r != nil {
-		r.MustRegister(queue.NewGroupMetrics(b.host.Shards, table, b.host.Wall), usage.NewCollector(&b.usage, table, b.Access))
+		r.MustRegister(queue.NewGroupMetrics(b.host.Shards, table, b.host.Wall), usage.NewCollector(&b.usage, b.Access))
 	}
 	return b, nil
 }

@@ -61,8 +61,8 @@ func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
 	return withAddedShards(out, info, func(shard uint32) bool { return !c.router.Clustered() || slices.Contains(shards, shard) }), nil
 }
 
-// CursorsWithLag is like [Client.Cursors], and counts the records that each cursor has not read. The lag is
-// zero in a shard that a partial read leaves out.
+// CursorsWithLag is like [Client.Cursors], and counts the records that each cursor has not read, and has lost.
+// Both are zero in a shard that a partial read leaves out.
 func (hook) CursorsWithLag(ctx context.Context, c *Client, stream string) ([]control.CursorDocument, error) {
 	cursors, err := c.Cursors(ctx, stream)
 	if err != nil || len(cursors) == 0 {
@@ -76,11 +76,18 @@ func (hook) CursorsWithLag(ctx context.Context, c *Client, stream string) ([]con
 	if err != nil {
 		return nil, err
 	}
+	info, e := c.lookup(ctx, stream)
+	if e != nil {
+		return nil, e
+	}
 	all := make([]control.CursorDocument, len(cursors))
 	for i, x := range cursors {
 		all[i] = control.CursorDocument{Name: x.Name, Shard: x.Shard, Offset: x.Offset, Generation: x.Generation, Held: x.Held, Updated: x.Updated.UTC()}
 		if s := slices.IndexFunc(shards, func(o Offsets) bool { return o.Shard == x.Shard }); s >= 0 {
 			all[i].Lag = holes.Records(shards[s], x.Offset, shards[s].Latest)
+			if !isCacheOrQueue(info.Keep) {
+				all[i].Lost = holes.Records(Offsets{Shard: x.Shard, Latest: shards[s].Earliest}, x.Offset, shards[s].Earliest)
+			}
 		}
 	}
 	return all, nil

@@ -4,6 +4,7 @@ package shard
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	"margay.dev/wire/code"
@@ -53,12 +54,33 @@ func (q *groupDriver) checkFill(now int64, eff *Effects) *code.Error {
 	q.groups.ExpireSoon()
 	if f.refusal == nil {
 		// Clients tell this refusal from a quota's by the shard.
-		f.refusal = code.New(code.StorageFull, "the queue is full: shard %d has reached max_bytes (%d), because %s; or raise max_bytes",
-			q.cfg.Shard, q.cfg.MaxBytes, q.groups.Holder()).
+		f.refusal = code.New(code.StorageFull, "%s", q.describeFull()).
 			With(code.DetailLimit, uint64(q.cfg.MaxBytes)).With(code.DetailShard, uint64(q.cfg.Shard)).Retry(recountPause)
 	}
 	own := *f.refusal // a response may add details
 	return &own
+}
+
+func (q *groupDriver) describeFull() string {
+	return fmt.Sprintf("the queue is full: shard %d has reached max_bytes (%d), because %s; or raise max_bytes",
+		q.cfg.Shard, q.cfg.MaxBytes, q.groups.Holder())
+}
+
+// WhyFull returns the reason if the shard is a queue that refuses pushes at its size limit, and otherwise "".
+func (c *Core) WhyFull() string {
+	q := c.queue
+	f := &q.fill
+	if !q.cfg.refusesAtLimit() {
+		return ""
+	}
+	if f.valid && f.changes == q.groups.Changes() && f.counted+f.appended < q.cfg.MaxBytes { // step 2
+		return ""
+	}
+	// The count is not kept. It would postpone that of the next push, which may follow a settlement.
+	if c.UnsettledBytes(nil) < q.cfg.MaxBytes {
+		return ""
+	}
+	return q.describeFull()
 }
 
 func (q *groupDriver) needsRecount(now int64) bool {

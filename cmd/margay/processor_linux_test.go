@@ -92,6 +92,7 @@ func TestBlockedProcessorIsShownEverywhere(t *testing.T) {
 	stop()
 	n.until("lag trips -o raw", "billing\tprocessor\t3\t-\tnone")
 	wantMetrics("margay_processor_members"+labels+" 0",
+		`margay_processor_unattended_records{log="default/default/trips",processor="billing"} 3`,
 		`margay_cursor_lag_records{cursor="margay-processor.billing",log="default/default/trips"} 3`)
 	n.wantOutput("stream cursor-skip-lost trips margay-processor.billing", 2, "would not move the processor")
 	n.wantOutput("sub trips --durable margay-processor.billing --end", 2, "would not move the processor")

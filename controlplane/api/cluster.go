@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/rotation"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -152,9 +153,6 @@ func (a *API) registerFormat(c *coordinator.Coordinator, op func(id, method, pat
 	})
 }
 
-// maxWarnings bounds [control.Status.Warnings].
-const maxWarnings = 100
-
 func (a *API) registerStatus() {
 	if a.cfg.Status == nil {
 		return
@@ -168,7 +166,7 @@ func (a *API) registerStatus() {
 		status := a.cfg.Status()
 		if a.cfg.Tenancy != nil {
 			warnings := slices.Concat(status.Warnings, a.cfg.Tenancy.ExpiryWarnings(), a.schemaWarnings(ctx))
-			status.Warnings = warnings[:min(len(warnings), maxWarnings)]
+			status.Warnings = brokerapi.LimitWarnings(warnings)
 		}
 		if a.cfg.Cluster != nil {
 			a.cfg.Cluster.DescribeSite(&status, a.cfg.Wall())

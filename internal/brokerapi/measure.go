@@ -3,6 +3,7 @@
 package brokerapi
 
 import (
+	"slices"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -89,6 +90,41 @@ type ShardUsage struct {
 	Progress bool `json:"progress,omitempty"`
 	// Processor is nil unless the shard has reserved keys of a processor.
 	Processor *ProcessorUsage `json:"processor,omitempty"`
+	// Conditions lists the lasting states in which the shard refuses requests, or has lost records.
+	Conditions []Condition `json:"conditions,omitempty"`
+	// Unopened has the figures of a subscription at offset 0. It is nil unless the shard was added to its log.
+	Unopened *ConsumerUsage `json:"unopened,omitempty"`
+	// Adopts is set in a queue's added shard, which copies the groups of shard 0 before it takes a message.
+	Adopts bool `json:"adopts,omitempty"`
+}
+
+// WithUnopened returns u with the consumers that shard 0 has, and this added shard has not yet. They
+// will read all of it. first is the usage of shard 0, or nil if that is unknown. It modifies neither.
+func (u *ShardUsage) WithUnopened(first *ShardUsage) *ShardUsage {
+	if u.Unopened == nil || u.Truncated || first == nil {
+		return u
+	}
+	opened := map[[2]string]bool{}
+	for _, x := range u.Consumers {
+		opened[[2]string{x.Kind, x.Name}] = true
+	}
+	whole := *u
+	whole.Consumers = slices.Clip(u.Consumers)
+	for _, x := range first.Consumers {
+		isGroup := x.Kind == control.ConsumerGroup
+		if opened[[2]string{x.Kind, x.Name}] || (isGroup && u.Adopts) {
+			continue
+		}
+		added := *u.Unopened
+		added.Kind, added.Name, added.Active = x.Kind, x.Name, x.Active
+		if isGroup { // it will begin at the earliest record, and not at offset 0
+			added.Lost = 0
+			added.Paused = x.Paused
+			added.Unrouted = x.Filtered && added.Lag > 0
+		}
+		whole.Consumers = append(whole.Consumers, added)
+	}
+	return &whole
 }
 
 // ProcessorUsage is what the names of the reserved keys in one shard of a cache show.
@@ -118,12 +154,16 @@ type ConsumerUsage struct {
 	Delayed  int64     `json:"delayed,omitempty"`
 	Dead     int64     `json:"dead,omitempty"`
 	Paused   bool      `json:"paused,omitempty"`
+	// Filtered is set if a group has a filter.
+	Filtered bool `json:"filtered,omitempty"`
 	// Unrouted is set if Lag includes messages that are yet to be compared with the group's filter.
 	Unrouted bool `json:"unrouted,omitempty"`
 	// Expiring is set if Lag may include messages that have expired, and are yet to be settled.
 	Expiring bool `json:"expiring,omitempty"`
-	// Sparse is set if Lag may include skipped offsets.
+	// Sparse is set if Lag may include offsets without a record.
 	Sparse bool `json:"sparse,omitempty"`
+	// Lost counts the deleted records of a stream that a subscription has not passed.
+	Lost int64 `json:"lost,omitempty"`
 	// Uncounted is set if Delayed may be too low.
 	Uncounted bool `json:"uncounted,omitempty"`
 

@@ -235,6 +235,9 @@ func TestErasureWaitsForAFollowerThatIsShortOfSpace(t *testing.T) {
 		if n := x.metricSum(waitingErasures); lag > 0 && n != crampedShards {
 			t.Errorf("%v erasures are reported as waiting, want %d", n, crampedShards)
 		}
+		if lag > 0 {
+			x.wantCondition(control.ConditionErasureWaits, "free some space")
+		}
 
 		x.leave(8 * crampedShardBytes)
 		time.Sleep(2 * time.Second)

@@ -79,7 +79,7 @@ func scrape(t *testing.T, n *margaytest.Node) []*family {
 // logs, groups, cursors, processors and quotas are limited to a thousand, and a node without any reports an empty name.
 var bounded = map[string]int{
 	"result": 5, "code": 64, "reason": 8, "cause": 8, "state": 8, "limit": 4, "transport": 3, "le": 24, "version": 1, "quantile": 8, "kind": 4, "quota": 6,
-	"op": 6, "log": 1, "kafka_name": 1, "group": 1, "cursor": 1, "processor": 1, "scope": 1,
+	"op": 6, "log": 1, "kafka_name": 1, "group": 1, "cursor": 1, "processor": 1, "scope": 1, "condition": 1,
 }
 
 // Names follow Prometheus conventions: counters end in _total, sizes and times are in bytes and
@@ -175,7 +175,7 @@ broker gives up to 1000 logs, groups or cursors their own series. The rest share
 
 | Metrics | Have their own series |
 | --- | --- |
-| Groups | Gauges: the first, ordered by log and group name. Counters: the first seen, until they are deleted, or for an hour after the broker last led one of their shards |
+| Groups | The logs take turns, and each begins with its groups that have dead letters, losses or work. If there is space, counters stay for an hour after the broker last led one of their shards |
 | Sizes of logs, figures of queues and processors, and lag of cursors | The largest |
 | Use of quotas | The largest; the rest are omitted |
 | Traffic of logs | The first to have had traffic, until they are deleted |

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"margay.dev/controlplane/catalog"
@@ -34,10 +35,23 @@ type usageSum struct {
 	remoteBytes, backlogBytes                    int64
 	oldest                                       time.Time
 	cause                                        string // why the first shard that is not current did not report
+	conditions                                   []control.LogCondition
+}
+
+func (t *usageSum) addConditions(u *brokerapi.ShardUsage) {
+	for _, c := range u.Conditions {
+		i := slices.IndexFunc(t.conditions, func(x control.LogCondition) bool { return x.Name == c.Name })
+		if i < 0 {
+			i = len(t.conditions)
+			t.conditions = append(t.conditions, control.LogCondition{Name: c.Name, Reason: c.Reason})
+		}
+		t.conditions[i].Shards = append(t.conditions[i].Shards, u.Shard.Shard)
+	}
 }
 
 // addLog adds a log to t. It calls each, which may be nil, for the shards that have figures.
 func (s *measuredCluster) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.ShardUsage)) {
+	first := s.known.shards[control.ShardRef{Log: id}].ShardUsage
 	for shard := range s.ShardsOf(id) {
 		t.shards++
 		u, ok := s.known.shards[shard.Ref()]
@@ -65,8 +79,9 @@ func (s *measuredCluster) addLog(t *usageSum, id batch.LogID, each func(*brokera
 		if u.Keys != nil {
 			t.keys, t.withKeys = t.keys+*u.Keys, t.withKeys+1
 		}
+		t.addConditions(u.ShardUsage)
 		if each != nil {
-			each(u.ShardUsage)
+			each(u.WithUnopened(first))
 		}
 	}
 	l := s.Logs[id]
@@ -116,6 +131,7 @@ func (t *usageSum) logUsage(preset string) *control.LogUsage {
 	}
 	u.Bytes, u.LiveBytes, u.Records = new(t.bytes), new(t.liveBytes), new(t.records)
 	u.Scattered = t.scattered
+	u.Conditions = t.conditions
 	u.SkippedOffsets = t.skipped
 	u.RecordsIsUpperBound = t.sparse
 	if t.tiered || t.remoteBytes > 0 { // a restored catalog may not know that the log is tiered
@@ -192,6 +208,7 @@ func (s *measuredCluster) consumers(id batch.LogID, blank control.ConsumerLag) (
 			sum := &all[i]
 			sum.Lag, sum.InFlight, sum.Delayed, sum.Dead = sum.Lag+x.Lag, sum.InFlight+x.InFlight, sum.Delayed+x.Delayed, sum.Dead+x.Dead
 			sum.Active, sum.Paused = sum.Active || x.Active, sum.Paused || x.Paused
+			sum.Lost += x.Lost
 			sum.Throttled = sum.Throttled || x.Throttled
 			sum.LagIsUpperBound = sum.LagIsUpperBound || x.Unrouted || x.Expiring || x.Sparse
 			sum.DelayedIsLowerBound = sum.DelayedIsLowerBound || x.Uncounted

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -51,7 +52,7 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Reason, b.Reason))
 	})
 	out.Warnings = slices.Compact(out.Warnings) // each broker reports the objects of unknown logs
-	out.Warnings = out.Warnings[:min(len(out.Warnings), maxUnwell)]
+	out.Warnings = brokerapi.LimitWarnings(out.Warnings)
 	var faults []string
 	for _, n := range out.Nodes {
 		out.Addresses = append(out.Addresses, n.Address)

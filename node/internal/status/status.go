@@ -4,6 +4,7 @@
 package status
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"runtime/debug"
@@ -14,6 +15,7 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/broker/host"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/node/internal/spool"
 	"margay.dev/node/internal/tiering"
 	"margay.dev/storage"
@@ -63,11 +65,11 @@ func (n *Node) Status() control.Status {
 	m, ackLatency := n.samples()
 	whole := func(name string) int64 { return int64(m[name]) }
 	keyMemory := keyMemoryWarnings(n.ID.Node, whole("margay_key_index_bytes"), whole("margay_key_index_limit_bytes"))
-	dedupIDs := dedupWarnings(n.ID.Node, whole("margay_dedup_crowded_shards"))
-	s.Warnings = slices.Concat(keyMemory, dedupIDs, n.Audit.Warnings(), n.transactionWarnings(), processorWarnings(n.Broker.BlockedProcessors()))
+	s.Warnings = slices.Concat(keyMemory, n.Audit.Warnings(), n.transactionWarnings(), processorWarnings(n.Broker.BlockedProcessors()))
 	s.Warnings = s.Warnings[:min(len(s.Warnings), maxUnwell)]
 	s.Checks = append(s.Checks, n.retentionCheck()...)
 	n.Tier.AddStatus(&s, maxUnwell)
+	s.Warnings = brokerapi.LimitWarnings(append(s.Warnings, n.Broker.Conditions(context.Background())...))
 	s.Verdict = verdict(s.Checks)
 	s.Format = n.formatStatus()
 	s.Shards = shardsOf(r)

@@ -35,16 +35,6 @@ func keyMemoryWarnings(node string, used, limit int64) []control.StatusWarning {
 	return []control.StatusWarning{{Name: warningKeyMemory, Reason: reason}}
 }
 
-// dedupWarnings reports the number of shards whose dedup ids are near their limit.
-func dedupWarnings(node string, crowded int64) []control.StatusWarning {
-	if crowded == 0 {
-		return nil
-	}
-	reason := fmt.Sprintf("%s is about to refuse new dedup ids in %d of its shards, which its log names: "+
-		"raise their max_dedup_ids, or shorten their dedup_window", node, crowded)
-	return []control.StatusWarning{{Name: "dedup_ids", Reason: reason}}
-}
-
 // processorWarnings reports the blocked processors, given by the full names of their caches. The text names
 // neither the node nor the shards, so that a cluster's status has one warning for each processor.
 func processorWarnings(blocked map[string]string) (warnings []control.StatusWarning) {

@@ -84,13 +84,13 @@ func (a Account) Publish(records, bytes int, freesSpace func() bool) (delay time
 	a.with(func(l locked) {
 		for _, sc := range l.all() {
 			if sc.full() && !freesSpace() {
-				err = a.set.refuse(sc, storedBytes, sampleInterval)
+				err = a.refuse(sc, storedBytes, sampleInterval)
 				return
 			}
 		}
 		d, in, of := l.slowest(bytesIn, recordsIn)
 		if d > maxPublishDelay {
-			err = a.set.refuse(in, of, d)
+			err = a.refuse(in, of, d)
 			return
 		}
 		if delay = d; d > 0 {
@@ -113,7 +113,7 @@ func (a Account) Publish(records, bytes int, freesSpace func() bool) (delay time
 func (a Account) AdmitRead() (err *code.Error) {
 	a.with(func(l locked) {
 		if d, in, of := l.slowest(bytesOut, recordsOut); d > 0 {
-			err = a.set.refuse(in, of, d)
+			err = a.refuse(in, of, d)
 		}
 	})
 	return err

@@ -130,6 +130,7 @@ func (s *Set) Connect(tenant string) *code.Error {
 			total += u.Connections
 		}
 		if limit := sc.limits[connections]; limit > 0 && total >= limit {
+			sc.refusedConnection.Store(new(time.Now()))
 			return s.refuse(sc, connections, 2*sampleInterval)
 		}
 	}

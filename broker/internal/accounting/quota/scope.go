@@ -4,6 +4,7 @@ package quota
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/internal/brokerapi"
@@ -30,7 +31,8 @@ var kindNames = [kinds]string{"bytes_in", "records_in", "bytes_out", "records_ou
 
 // scope is the state of one tenant's or log's quota on this broker.
 type scope struct {
-	name string
+	name              string
+	refusedConnection atomic.Pointer[time.Time] // time of the latest refusal of a connection, or nil
 
 	mu       sync.Mutex
 	limits   [kinds]int64

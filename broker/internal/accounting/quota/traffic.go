@@ -28,6 +28,7 @@ type Traffic struct {
 type logTraffic struct {
 	totals  [rates]atomic.Uint64
 	earlier [trafficSamples][rates]uint64 // samples of totals, oldest first; guarded by Set.mu
+	refused atomic.Pointer[refused]
 }
 
 func (t *logTraffic) add(k kind, n int) {

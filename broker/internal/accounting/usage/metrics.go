@@ -26,10 +26,11 @@ const namedSeries = 1000
 // Collector is a Prometheus collector for the logs and cursors of a broker.
 type Collector struct {
 	meter                           *Meter
-	table                           *router.Table
 	access                          func() *brokerapi.Access
 	quotas, names                   *prometheus.Desc
 	bytes, disk, records, keys, lag *prometheus.Desc
+	groups                          *prometheus.Desc
+	lost, unattended, conditions    *prometheus.Desc
 	counters                        [4]*prometheus.Desc // in the order of quota.Traffic
 	queueGauges                     []queueGauge
 	processorGauges                 []processorGauge
@@ -40,20 +41,24 @@ type Collector struct {
 }
 
 // NewCollector returns a collector that measures with m during each scrape.
-func NewCollector(m *Meter, table *router.Table, access func() *brokerapi.Access) *Collector {
+func NewCollector(m *Meter, access func() *brokerapi.Access) *Collector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"log"}, labels...), nil)
 	}
 	return &Collector{
-		meter: m, table: table, access: access, queueGauges: newQueueGauges(), processorGauges: newProcessorGauges(),
+		meter: m, access: access, queueGauges: newQueueGauges(), processorGauges: newProcessorGauges(),
 		quotas: prometheus.NewDesc("margay_quota_used_ratio",
 			"This broker's use of a limit, as a fraction of it. The sum over all brokers is the cluster's.", []string{"scope", "quota"}, nil),
-		names:   desc("margay_log_kafka_name_info", "1 for each log in margay_log_bytes whose Kafka topic has another name.", "kafka_name"),
-		bytes:   desc("margay_log_bytes", "Size of the segments of the shards that this broker leads. The sum over all brokers is one copy of the log."),
-		disk:    desc("margay_log_disk_bytes", "Size of the segments on this broker's disk, as leader or follower."),
-		records: desc("margay_log_records", "Retained records in the shards that this broker leads."),
-		keys:    desc("margay_log_keys", "Keys in the cache shards that this broker leads."),
-		lag:     desc("margay_cursor_lag_records", "Records that a durable subscription has not committed, in the shards that this broker leads.", "cursor"),
+		names:      desc("margay_log_kafka_name_info", "1 for each log in margay_log_bytes whose Kafka topic has another name.", "kafka_name"),
+		bytes:      desc("margay_log_bytes", "Size of the segments of the shards that this broker leads. The sum over all brokers is one copy of the log."),
+		disk:       desc("margay_log_disk_bytes", "Size of the segments on this broker's disk, as leader or follower."),
+		records:    desc("margay_log_records", "Retained records in the shards that this broker leads."),
+		keys:       desc("margay_log_keys", "Keys in the cache shards that this broker leads."),
+		groups:     desc("margay_log_groups", "Consumer groups of a log. Each broker that leads one of its shards counts all of them."),
+		lag:        desc("margay_cursor_lag_records", "Records that a durable subscription has not committed, in the shards that this broker leads.", "cursor"),
+		lost:       desc("margay_cursor_lost_records", "Records of a stream that retention or a trim has deleted before a durable subscription read them. They count until its cursor passes them.", "cursor"),
+		unattended: desc("margay_processor_unattended_records", "Unprocessed records in the shards on which no member has worked for 15 s. The log is the processor's input.", "processor"),
+		conditions: desc("margay_log_condition", "Shards that refuse requests, or have lost records, for the named reason.", "condition"),
 		counters: [...]*prometheus.Desc{
 			desc("margay_log_in_bytes_total", "Bytes published to a log, after compression."),
 			desc("margay_log_in_records_total", "Records published to a log."),
@@ -65,7 +70,7 @@ func NewCollector(m *Meter, table *router.Table, access func() *brokerapi.Access
 
 // Describe implements prometheus.Collector.
 func (c *Collector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range append([]*prometheus.Desc{c.bytes, c.disk, c.records, c.keys, c.lag, c.quotas, c.names}, c.counters[:]...) {
+	for _, d := range append([]*prometheus.Desc{c.bytes, c.disk, c.records, c.keys, c.groups, c.lag, c.lost, c.unattended, c.conditions, c.quotas, c.names}, c.counters[:]...) {
 		to <- d
 	}
 	for _, q := range c.queueGauges {
@@ -78,12 +83,14 @@ func (c *Collector) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *Collector) Collect(to chan<- prometheus.Metric) {
-	table := c.table.Load()
+	table := c.meter.Table.Load()
 	bytes, disk, records, keys, lag := gauge{}, gauge{}, gauge{}, gauge{}, gauge{}
+	groups, lost, unattended, conditions := gauge{}, gauge{}, gauge{}, gauge{}
 	used := quotaUse{access: c.access(), ratios: gauge{}}
 	queues := map[string][]*brokerapi.ShardUsage{}
 	processors := map[string][]*brokerapi.ProcessorUsage{}
-	for ref, u := range c.shards() {
+	shards := c.shards()
+	for ref, u := range shards {
 		l, ok := table.ByID(router.LogID(ref.Log))
 		if !ok {
 			continue
@@ -100,9 +107,23 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 		if u.Keys != nil {
 			keys[series{l.Name}] += float64(*u.Keys)
 		}
-		for _, x := range u.Consumers {
-			if x.Kind == control.ConsumerSubscription {
-				lag[series{l.Name, x.Name}] += float64(x.Lag)
+		if n := countGroups(&u); n > 0 {
+			groups[series{l.Name}] = max(groups[series{l.Name}], float64(n))
+		}
+		for _, x := range u.Conditions {
+			conditions[series{l.Name, x.Name}]++
+		}
+		first := shards[host.Ref{Log: ref.Log}] // empty if another broker leads it
+		for _, x := range u.WithUnopened(&first).Consumers {
+			if x.Kind != control.ConsumerSubscription {
+				continue
+			}
+			lag[series{l.Name, x.Name}] += float64(x.Lag)
+			if x.Lost > 0 {
+				lost[series{l.Name, x.Name}] += float64(x.Lost)
+			}
+			if name, found := strings.CutPrefix(x.Name, control.ProcessorCursorPrefix); found && !x.Active {
+				unattended[series{l.Name, name}] += float64(x.Lag + x.Lost)
 			}
 		}
 	}
@@ -111,7 +132,7 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 			disk[series{l.Name}] += float64(held.DiskBytes())
 		}
 	}
-	for desc, g := range map[*prometheus.Desc]gauge{c.bytes: bytes, c.disk: disk, c.records: records, c.keys: keys} {
+	for desc, g := range map[*prometheus.Desc]gauge{c.bytes: bytes, c.disk: disk, c.records: records, c.keys: keys, c.groups: groups} {
 		for s, n := range g.largest(namedSeries) {
 			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, n, s[0])
 		}
@@ -123,8 +144,10 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 		g.collect(to, processors)
 	}
 	c.collectNames(to, table, bytes)
-	for s, n := range lag.largest(namedSeries) {
-		to <- prometheus.MustNewConstMetric(c.lag, prometheus.GaugeValue, n, s[:]...)
+	for desc, g := range map[*prometheus.Desc]gauge{c.lag: lag, c.lost: lost, c.unattended: unattended, c.conditions: conditions} {
+		for s, n := range g.largest(namedSeries) {
+			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, n, s[:]...)
+		}
 	}
 	c.mu.Lock()
 	traffic := c.meter.Quotas.Traffic()

@@ -3,8 +3,6 @@
 package usage
 
 import (
-	"slices"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/internal/brokerapi"
@@ -39,9 +37,17 @@ func newQueueGauges() []queueGauge {
 	}
 }
 
+func countGroups(u *brokerapi.ShardUsage) (n int) {
+	for _, c := range u.Consumers {
+		if c.Kind == control.ConsumerGroup {
+			n++
+		}
+	}
+	return n
+}
+
 func withoutGroup(u *brokerapi.ShardUsage) int64 {
-	isGroup := func(c brokerapi.ConsumerUsage) bool { return c.Kind == control.ConsumerGroup }
-	if u.Truncated || slices.ContainsFunc(u.Consumers, isGroup) {
+	if u.Truncated || countGroups(u) > 0 {
 		return 0
 	}
 	return u.Depth

@@ -6,6 +6,7 @@ package usage
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/accounting/quota"
 	"margay.dev/internal/brokerapi"
+	"margay.dev/router"
 	"margay.dev/wire/control"
 )
 
@@ -27,8 +29,12 @@ const (
 type Meter struct {
 	Host   *host.Host
 	Quotas *quota.Set
+	Table  *router.Table
+	Logger *slog.Logger
 	// Held reports whether a subscription has a cursor open.
 	Held func(shard host.Ref, cursor string) bool
+
+	logged recentSet // the conditions that were logged lately
 }
 
 // Measure returns the report for the control plane.
@@ -73,6 +79,7 @@ func (m *Meter) measure(ctx context.Context, shards []*host.Shard) []brokerapi.S
 			if err != nil {
 				return
 			}
+			_, u.Conditions = m.conditionsOf(s)
 			for i := range u.Consumers {
 				if c := &u.Consumers[i]; c.Kind == control.ConsumerSubscription {
 					c.Active = c.Active || m.Held(s.Ref, c.Name)

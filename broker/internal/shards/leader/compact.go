@@ -52,22 +52,19 @@ func (s *Shard) spare() *shard.Spare {
 	return s.reservation.Spare()
 }
 
-// noteAdmission follows a [shard.Tick]. It schedules the next one if the core waits for its turn, and tells the
-// operator if the erasure for the longest lag does not fit.
+// noteAdmission follows a [shard.Tick]. It schedules the next one if the core waits for its turn, and notes
+// whether the erasure for the longest lag fits.
 func (s *Shard) noteAdmission() {
 	if r := &s.retention; s.reservation.Denied() {
 		r.nextCheck = r.store.Clock().Add(min(spaceInterval, r.checkEvery()))
 	}
-	obstacle := s.core.LagObstacle()
-	if waited := s.lagWaits.Swap(obstacle != nil); obstacle != nil && !waited {
-		s.logger.Warn("the erasure for max_compaction_lag waits, and resumes by itself once it fits", "reason", obstacle.Message)
-	}
+	s.lagObstacle.Store(s.core.LagObstacle())
 }
 
 // waitingErasures counts the shards whose erasure for the longest lag does not fit.
 func waitingErasures(shards []*Shard) (n int) {
 	for _, s := range shards {
-		if s.lagWaits.Load() {
+		if s.lagObstacle.Load() != nil {
 			n++
 		}
 	}

@@ -2,35 +2,23 @@
 
 package leader
 
-import (
-	"sync/atomic"
-	"time"
-)
-
-// dedupWarningPause is the least time between two warnings that a shard's dedup ids near their limit.
-const dedupWarningPause = 10 * time.Minute
+import "sync/atomic"
 
 // dedupUse is a shard's use of the node's memory for dedup ids.
 type dedupUse struct {
 	bytes        int64        // as counted in the budget
-	warnAt       int64        // shard time (us) from which the loop may warn again
 	crowdedUntil atomic.Int64 // shard time (us) until which the ids are near their limit
 }
 
-// countDedups counts the core's dedup ids in the node's budget, and warns if they near their limit.
-func (s *Shard) countDedups(now int64) {
+// countDedups counts the core's dedup ids in the node's budget, and notes whether they near their limit.
+func (s *Shard) countDedups() {
 	u, bytes := &s.dedups, s.core.DedupBytes()
 	if bytes == 0 && u.bytes == 0 {
 		return // most shards have no ids, and need not touch the shared counter
 	}
 	s.core.SetDedupMemory(s.keys.Memory.ResizeDedups(u.bytes, bytes))
 	u.bytes = bytes
-	until := s.core.DedupsCrowdedUntil()
-	u.crowdedUntil.Store(until)
-	if until > now && now >= u.warnAt {
-		u.warnAt = now + dedupWarningPause.Microseconds()
-		s.logger.Warn("the shard's dedup ids are near their limit; raise max_dedup_ids, or shorten dedup_window")
-	}
+	u.crowdedUntil.Store(s.core.DedupsCrowdedUntil())
 }
 
 // releaseDedups stops counting the ids of a shard that has stopped.

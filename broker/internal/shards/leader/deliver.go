@@ -3,6 +3,7 @@
 package leader
 
 import (
+	"cmp"
 	"time"
 
 	"margay.dev/broker/group"
@@ -77,6 +78,7 @@ const maxDirectFlushes = 64
 // respond sends the collected responses, with one send per lane.
 func (s *Shard) respond() {
 	for _, a := range s.eff.Answers {
+		s.noteRefusal(cmp.Or(a.Err, a.Ack.Refusal))
 		switch to := a.To.(type) {
 		case *Request:
 			s.recoverSums(to, &a)

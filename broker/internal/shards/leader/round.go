@@ -90,7 +90,7 @@ func (s *Loop) Step(r *Round) {
 	s.countKeys(r.Now) // first, so that the rows of a step are counted when its reservation ends
 	s.reviewReservation()
 	s.retain(r.Now)
-	s.countDedups(r.Now)
+	s.countDedups()
 }
 
 // retain has the core apply retention if that is due, or if an object has passed its check.

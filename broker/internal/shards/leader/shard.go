@@ -73,7 +73,9 @@ type Shard struct {
 	ahead     atomic.Uint64   // sequence after the last batch read by SharedBatch
 	logger    *slog.Logger    // names the log and the shard
 	metrics   *Metrics
-	lagWaits  atomic.Bool // the erasure for the longest lag does not fit
+
+	lagObstacle atomic.Pointer[code.Error] // why the erasure for the longest lag does not fit, or nil
+	conditions  conditionWatch
 }
 
 // loopState is the part of a [Shard] that its loop owns.

@@ -14,8 +14,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Usage measures the shard and its consumers, except whether a cursor is held. It waits for the
-// shard's loop only if the shard is a queue or has consumers. It fails if the lease has lapsed.
+// Usage measures the shard and its consumers, except whether a cursor is held, and the conditions. It waits
+// for the shard's loop only if the shard is a queue, was added, or has consumers. It fails if the lease has lapsed.
 func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	v := s.View()
 	u := brokerapi.ShardUsage{Shard: s.Ref, Earliest: v.Start.Offset, Latest: v.Ceiling, Scattered: v.Placement.Scattered()}
@@ -36,7 +36,9 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	if u.LiveBytes, err = s.LiveBytes(ctx); err != nil {
 		return u, err
 	}
-	if !s.cfg.KeepUnsettled && v.Cursors+v.Groups == 0 {
+	firstShards := s.describer.Settings.Load().FirstShards
+	added := firstShards > 0 && int(s.Ref.Shard) >= firstShards
+	if !s.cfg.KeepUnsettled && v.Cursors+v.Groups == 0 && !added && !s.NeedsExamination() {
 		if lapsed := s.CheckLease(); lapsed != nil {
 			return u, lapsed
 		}
@@ -44,12 +46,18 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	}
 	err = s.Ask(ctx, func(c *shard.Core) {
 		c.CountAt(s.Now(), func() {
-			u.Consumers = consumersOf(c, holes, s.Now())
+			readers := s.newLagCount(c, holes)
+			u.Consumers = append(readers.ofCursors(s.Now()), groupsOf(c)...)
+			if added {
+				u.Unopened = new(readers.at(0))
+				u.Adopts = s.cfg.KeepUnsettled
+			}
 			u.Progress = true
 			if s.cfg.KeepUnsettled {
 				addQueueFigures(&u, c)
 			}
 		})
+		s.examine(c)
 	})
 	if err != nil {
 		return brokerapi.ShardUsage{}, err // the loop may still write to u
@@ -70,13 +78,8 @@ func addQueueFigures(u *brokerapi.ShardUsage, c *shard.Core) {
 	}
 }
 
-func consumersOf(c *shard.Core, holes *wire.Holes, now int64) (all []brokerapi.ConsumerUsage) {
+func groupsOf(c *shard.Core) (all []brokerapi.ConsumerUsage) {
 	v := c.View()
-	for _, x := range c.Cursors() {
-		u := subscriptionUsage(x, v, holes)
-		u.Active = hasRunningProcessor(x, now)
-		all = append(all, u)
-	}
 	for _, g := range c.GroupInfos() {
 		u := brokerapi.ConsumerUsage{
 			Name: g.Name, Kind: control.ConsumerGroup, Lag: int64(g.Ready + g.InFlight + g.Delayed), Active: len(g.Consumers) > 0,
@@ -84,18 +87,11 @@ func consumersOf(c *shard.Core, holes *wire.Holes, now int64) (all []brokerapi.C
 			Unrouted: g.Unrouted, Expiring: g.Expiring, Uncounted: g.Uncounted, Sparse: g.Sparse,
 		}
 		u.Generation = v.Generation
+		u.Filtered = g.Settings.Filter != nil
 		addProgress(&u, &g, c.OldestClaim(g.Name))
 		all = append(all, u)
 	}
 	return all
-}
-
-func subscriptionUsage(x shard.Cursor, v shard.View, holes *wire.Holes) brokerapi.ConsumerUsage {
-	return brokerapi.ConsumerUsage{
-		Name: x.Name, Kind: control.ConsumerSubscription, Updated: time.UnixMicro(x.Updated).UTC(),
-		Lag: int64(holes.Outside(max(x.Offset, v.Start.Offset), v.Ceiling)), Sparse: v.MayHaveUnlistedSkips(x.Offset),
-		Done: holes.Outside(0, x.Offset), // passing a skip is no work
-	}
 }
 
 // addProgress sets the figures by which the control plane tells whether a group is stuck.

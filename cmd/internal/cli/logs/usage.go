@@ -59,7 +59,7 @@ in the store, and BACKLOG the closed segments that await their upload.` + aboutF
 			a.Note("no logs match")
 			return nil
 		}
-		defer a.noteUnmatched(logs)
+		defer a.noteHidden(logs)
 		const columns = "LOG KIND SIZE RECORDS KEYS DEPTH IN/S BYTES-IN/S OUT/S BYTES-OUT/S STATE"
 		// Raw output keeps its columns, because scripts count them.
 		tiered := slices.ContainsFunc(logs, func(l control.LogSummary) bool { return l.Usage.RemoteBytes != nil })
@@ -73,13 +73,16 @@ in the store, and BACKLOG the closed segments that await their upload.` + aboutF
 	return cmd
 }
 
-// noteUnmatched reports the messages that no group receives. They are not part of DEPTH.
-func (a *app) noteUnmatched(logs []control.LogSummary) {
+// noteHidden reports what the table lacks: the logs' conditions, and the messages that no group receives.
+func (a *app) noteHidden(logs []control.LogSummary) {
 	if a.Format() == output.JSON {
 		return
 	}
 	for _, l := range logs {
 		u := l.Usage
+		for _, c := range u.Conditions {
+			a.Warn("%s: %s", a.Conn.Shown(l.Log), c.Reason)
+		}
 		if u.Unmatched > 0 {
 			kept := human.Count(int(u.Unmatched), "message")
 			if u.UnmatchedIsEstimate {
@@ -163,6 +166,7 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 	}
 	slices.SortStableFunc(all, func(x, y control.ConsumerLag) int { return cmp.Compare(y.Lag, x.Lag) })
 	a.warnOfUpperBounds(all)
+	defer a.warnOfLosses(all)
 	columns := "LOG CONSUMER KIND LAG DEAD READER STATE"
 	// Raw output keeps its columns, because scripts count them.
 	delays := slices.ContainsFunc(all, func(x control.ConsumerLag) bool { return x.Delayed > 0 || x.DelayedIsLowerBound })
@@ -233,6 +237,15 @@ func (a *app) delayedLagRow(x control.ConsumerLag) []any {
 		delayed = ">=" + delayed
 	}
 	return append(a.lagRow(x), ready, delayed)
+}
+
+func (a *app) warnOfLosses(consumers []control.ConsumerLag) {
+	for _, x := range consumers {
+		if x.Lost > 0 && a.Format() != output.JSON {
+			a.Warn("%s of %s has lost %s: retention or a trim deleted them before they were read",
+				x.Name, a.Conn.Shown(x.Log), human.Count(int(x.Lost), "record"))
+		}
+	}
 }
 
 func (a *app) warnOfUpperBounds(consumers []control.ConsumerLag) {

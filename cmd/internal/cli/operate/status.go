@@ -33,8 +33,8 @@ are up, and each broker is listed. The credential must be allowed to manage the 
   degraded   a part needs attention, such as a damaged shard on a single node or a missing replica
   unhealthy  the node is not ready; in a cluster, a shard is not served or the catalog is not writable
 
-A warning concerns one log, a control plane instance that the brokers do not hear from, a standby, the
-read-only mode or an API key that expires soon, and does not affect the verdict.
+A warning does not affect the verdict. It concerns one log, such as a full queue, or a control plane
+instance that the brokers do not hear from, a standby, the read-only mode or an API key that expires soon.
 
 In a cluster, the command also connects to each control plane instance in the context and, if all
 else is healthy, to each broker's advertised address. A certificate that fails verification, or a

@@ -121,7 +121,8 @@ type cursorView struct {
 	Shard      uint32    `json:"shard"`
 	Offset     uint64    `json:"offset"` // offset of the next record to read
 	Generation uint64    `json:"generation"`
-	Behind     uint64    `json:"behind"` // records that it has not read
+	Behind     uint64    `json:"behind"`         // records that it has not read
+	Lost       uint64    `json:"lost,omitempty"` // records that were deleted before it read them
 	Held       bool      `json:"held"`
 	Updated    time.Time `json:"updated"`
 }
@@ -133,7 +134,10 @@ func (a *app) listCursors(ctx context.Context, c *client.Client, full string) er
 	}
 	list := a.NewListing()
 	for _, x := range all {
-		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, x.Lag, x.Held, x.Updated.UTC()}
+		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, x.Lag, x.Lost, x.Held, x.Updated.UTC()}
+		if x.Lost > 0 {
+			a.Warn("%s has lost %s of shard %d to retention or a trim", x.Name, human.Count(int(x.Lost), "record"), x.Shard)
+		}
 		held := "-"
 		if v.Held {
 			held = "open"
