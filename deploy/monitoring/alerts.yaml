@@ -1,5 +1,6 @@
 # Scrape all processes of one cluster in one job, with "margay" in its name. Every control plane
 # instance reports on the whole cluster, so the rules fire only if all instances agree.
+# A series with empty labels sums those beyond a metric's limit. `unless on (…) vector(0)` excludes it.
 # Runbook links are relative to the repository's root.
 groups:
   - name: margay
@@ -82,13 +83,77 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of storage.key_memory, and refuses new keys beyond it"
           runbook_url: docs/guide/runbook.md#memory-is-full
-      - alert: MargayDedupIDsNearLimit
-        expr: margay_dedup_crowded_shards > 0
+      - alert: MargayQueueFull
+        # A condition flickers if each deletion admits one more write, so these rules bridge short pauses.
+        expr: sum by (job, log) (max_over_time(margay_log_condition{condition="queue_full"}[2m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} shards of {{ $labels.instance }} are near their limit of dedup ids, and refuse new ones at it"
-          runbook_url: docs/guide/runbook.md#memory-is-full
+          summary: "Queue {{ $labels.log }} has reached max_bytes, and refuses pushes"
+          runbook_url: docs/guide/runbook.md#a-log-refuses-requests
+      - alert: MargayCacheFull
+        expr: sum by (job, log) (max_over_time(margay_log_condition{condition="max_keys"}[2m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Cache {{ $labels.log }} has reached max_keys, and refuses new keys"
+          runbook_url: docs/guide/runbook.md#a-log-refuses-requests
+      - alert: MargayDedupIDsNearLimit
+        expr: sum by (job, log) (max_over_time(margay_log_condition{condition="dedup_ids"}[2m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.log }} is near its limit of dedup ids, and refuses new ones at it"
+          runbook_url: docs/guide/runbook.md#a-log-refuses-requests
+      - alert: MargayTooManyProducers
+        expr: sum by (job, log) (max_over_time(margay_log_condition{condition="producers_full"}[2m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.log }} has reached its limit of producers, and refuses new ones"
+          runbook_url: docs/guide/runbook.md#a-log-refuses-requests
+      - alert: MargayLimitReached
+        expr: sum by (job, log) (max_over_time(margay_log_condition{condition="limit_reached"}[2m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.log }} refuses requests with too_many; margay status names the limit"
+          runbook_url: docs/guide/runbook.md#a-log-refuses-requests
+      - alert: MargayQuotaReached
+        expr: sum by (job, log) (max_over_time(margay_log_condition{condition="quota"}[2m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A quota refuses requests to {{ $labels.log }}; margay status names it"
+          runbook_url: docs/guide/runbook.md#a-log-refuses-requests
+      - alert: MargayErasureWaiting
+        expr: sum by (job, log) (margay_log_condition{condition="erasure_waits"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The erasure of deleted data in {{ $labels.log }} waits for disk space, memory or a replica"
+          runbook_url: docs/guide/runbook.md#a-log-refuses-requests
+      - alert: MargayShardClosed
+        expr: sum by (job, log) (margay_log_condition{condition="shard_closed"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "An added shard of queue {{ $labels.log }} is closed until it has the groups of shard 0"
+          runbook_url: docs/guide/runbook.md#a-log-refuses-requests
+      - alert: MargayRecordsLost
+        expr: sum by (job, log) (margay_log_condition{condition="records_lost"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Retention or a trim has deleted records of {{ $labels.log }} that a durable subscription had not read"
+          runbook_url: docs/guide/runbook.md#records-were-lost
+      - alert: MargayConnectionQuotaReached
+        expr: sum by (job, scope) (margay_quota_used_ratio{quota="connections"}) > 0.9999
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Tenant {{ $labels.scope }} has reached its quota of connections"
+          runbook_url: docs/guide/runbook.md#a-log-refuses-requests
       - alert: MargayPublishesSlow
         expr: histogram_quantile(0.99, rate(margay_publish_ack_seconds_bucket[5m])) > 1
         for: 10m
@@ -97,7 +162,7 @@ groups:
           summary: "The p99 publish latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           runbook_url: docs/guide/runbook.md#publishes-are-slow
       - alert: MargayDeadLetters
-        expr: sum by (job, log, group) (margay_group_dead) > 0
+        expr: sum by (job, log, group) (margay_group_dead) > 0 unless on (group) vector(0)
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -105,18 +170,36 @@ groups:
           runbook_url: docs/guide/runbook.md#a-group-has-dead-letters
       - alert: MargayGroupWithoutWorkers
         # A paused group has no work. A worker behind the gateway is a consumer only during a receive, so
-        # acks count as a sign of workers too. vector(0) excludes the sum of the groups without own series.
+        # acks count as a sign of workers too.
         expr: >-
           max by (job, log, group) (margay_group_oldest_ready_seconds) > 60
           and max by (job, log, group) (margay_group_work) > 0
           unless max by (job, log, group) (margay_group_consumers) > 0
           unless max by (job, log, group) (margay_group_throttled) > 0
           unless max by (job, log, group) (increase(margay_group_acked_total[5m])) > 0
+          unless on (job, log) max by (job, log) (margay_log_groups) > 20
           unless on (group) vector(0)
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.group }} of {{ $labels.log }} has no worker, and a message has waited for {{ $value | humanizeDuration }}"
+          runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+      - alert: MargayGroupsWithoutWorkers
+        # This replaces the previous alert for a log with many groups, such as one for each device.
+        expr: >-
+          count by (job, log) (
+            max by (job, log, group) (margay_group_oldest_ready_seconds) > 60
+            and max by (job, log, group) (margay_group_work) > 0
+            unless max by (job, log, group) (margay_group_consumers) > 0
+            unless max by (job, log, group) (margay_group_throttled) > 0
+            unless max by (job, log, group) (increase(margay_group_acked_total[5m])) > 0
+          )
+          and max by (job, log) (margay_log_groups) > 20
+          unless on (log) vector(0)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} groups of {{ $labels.log }} have messages, and no worker"
           runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
       - alert: MargayGroupStuck
         # A throttle is no excuse if jobs are in flight for most of the time, because hung jobs may fill its slots.
@@ -154,16 +237,19 @@ groups:
           summary: "Queue {{ $labels.log }} has {{ $value | humanize }} messages, and no group"
           runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
       - alert: MargayMessagesLost
-        # increase() misses a loss that precedes a series' first sample, as after a change of leader.
+        # increase() misses a loss that precedes a series' first sample, as after a change of leader, and
+        # one during a gap in scraping.
         expr: >-
-          sum by (job, log, group) (increase(margay_group_lost_total[15m]) > 0 or
-          (margay_group_lost_total unless last_over_time(margay_group_lost_total[1h] offset 15m))) > 0
+          sum by (job, log, group) (
+            increase(margay_group_lost_total[15m]) > 0
+            or (margay_group_lost_total unless margay_group_lost_total == last_over_time(margay_group_lost_total[1h] offset 15m))
+          ) > 0
+          unless on (group) vector(0)
         labels: { severity: warning }
         annotations:
           summary: "Retention or a trim has deleted messages of {{ $labels.log }} that group {{ $labels.group }} had not settled"
           runbook_url: docs/guide/runbook.md#messages-were-lost
       - alert: MargaySubscriptionLagging
-        # vector(0) excludes the series without a cursor, which sums all but the largest lags.
         expr: sum by (job, log, cursor) (margay_cursor_lag_records) > 100000 unless on (cursor) vector(0)
         for: 15m
         labels: { severity: warning }
@@ -171,25 +257,23 @@ groups:
           summary: "Subscription {{ $labels.cursor }} of {{ $labels.log }} is {{ $value | humanize }} records behind"
           runbook_url: docs/guide/runbook.md#a-subscription-is-lagging
       - alert: MargayProcessorBlocked
-        expr: sum by (job, log, processor) (margay_processor_blocked_shards) > 0
+        expr: sum by (job, log, processor) (margay_processor_blocked_shards) > 0 unless on (log) vector(0)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Processor {{ $labels.processor }} of {{ $labels.log }} is blocked in {{ $value }} of its input's shards"
           runbook_url: docs/guide/runbook.md#a-processor-is-blocked
       - alert: MargayProcessorWithoutMembers
-        # The members are counted in the state, and the lag in the input. Only the name links them.
-        expr: >-
-          sum by (job, log, processor) (margay_processor_members) == 0 and on (job, processor)
-          label_replace(margay_cursor_lag_records{cursor=~"margay-processor[.].+"} > 0, "processor", "$1", "cursor", "margay-processor[.](.+)")
+        # Only the input's metrics count. Those of the state share just the processor's name, which is not unique.
+        expr: sum by (job, log, processor) (margay_processor_unattended_records) > 0 unless on (log) vector(0)
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "Processor {{ $labels.processor }} of {{ $labels.log }} has records to process, and no running member"
+          summary: "Processor {{ $labels.processor }} has records of {{ $labels.log }} to process, and no running member"
           runbook_url: docs/guide/runbook.md#a-processor-has-no-members
       - alert: MargayKafkaGroupLagging
         # Records in shards without a commit count too, or a consumer that fails on its first record
-        # would go unnoticed. Each control plane reports every group. vector(0) is explained above.
+        # would go unnoticed. Each control plane reports every group.
         expr: >-
           max by (job, log, group) (margay_kafka_group_lag_records + margay_kafka_group_uncommitted_records)
           > 100000 unless on (group) vector(0)

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"margay.dev/internal/brokerapi"
 )
 
 const (
@@ -49,6 +51,17 @@ func TestAlertsLinkToTheRunbook(t *testing.T) {
 	for _, r := range rules() {
 		if link := r.Annotations["runbook_url"]; !links[link] {
 			t.Errorf("%s links to %q, which does not exist", r.Alert, link)
+		}
+	}
+}
+
+func TestEachConditionHasAnAlertAndARemedy(t *testing.T) {
+	for _, name := range brokerapi.ConditionNames() {
+		if !strings.Contains(read(alertsFile), `margay_log_condition{condition="`+name+`"}`) {
+			t.Errorf("no alert selects %s", name)
+		}
+		if !strings.Contains(read(repository+"docs/guide/runbook.md"), "`"+name+"`") {
+			t.Errorf("the runbook omits %s", name)
 		}
 	}
 }
@@ -140,6 +153,10 @@ func (p prometheus) checkDashboard(traffic func()) {
 func (p prometheus) checkRuleSelectors() {
 	for _, r := range rules() {
 		for _, selector := range regexp.MustCompile(`margay_\w+(\{.*?\})?`).FindAllString(r.Expr, -1) {
+			// A healthy cluster has no series with these labels. TestEachConditionHasAnAlertAndARemedy checks the first.
+			if name, _, _ := strings.Cut(selector, "{"); name == "margay_log_condition" || name == "margay_quota_used_ratio" {
+				selector = name
+			}
 			// Those of Kafka groups appear with the first group. The tests of the listener check them.
 			// Likewise for standbys, and the tests of the node.
 			if !strings.HasPrefix(selector, "margay_kafka_group") && !strings.Contains(selector, "_standby_") &&
