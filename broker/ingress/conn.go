@@ -61,7 +61,7 @@ type conn struct {
 	shardWatches atomic.Int64  // the same, counted once for each shard
 	followed     atomic.Int64  // logs whose routes it follows
 	published    atomic.Uint64 // bytes that the connection has published
-	consumers    sync.Map      // the lanes that hold claims, as keys
+	consumers    sync.Map      // the name of the consumer on each lane that holds claims
 	connected    time.Time
 	entered      bool // it has passed [Server.enter]; guarded by the server's mu
 

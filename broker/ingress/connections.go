@@ -125,15 +125,41 @@ func (c *conn) describe(claims *token.Claims) wire.ConnectionInfo {
 	defer c.mu.Unlock()
 	return wire.ConnectionInfo{
 		ID: c.id, Tenant: claims.Tenant, Subject: cmp.Or(claims.Name, claims.Subject), Remote: c.c.RemoteAddr().String(),
-		Client: c.client, Connected: c.connected.UnixMicro(), Subscriptions: uint32(c.subs.Load()), PublishedBytes: c.published.Load(),
+		Client: c.client + c.consumerNames(), Connected: c.connected.UnixMicro(), Subscriptions: uint32(c.subs.Load()), PublishedBytes: c.published.Load(),
 	}
 }
 
-// setClient records the client's name for itself, shortened and safe to print.
+// consumerNames lists the connection's named consumers in parentheses, or returns "" if it has none. Workers
+// usually share a key and a library, so only these names tell their connections apart.
+func (c *conn) consumerNames() string {
+	const maxNames = 5 // a page of connections must fit in a frame
+	var names []string
+	for _, name := range c.consumers.Range {
+		if name != "" {
+			names = append(names, printable(name.(string)))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if more := len(names) - maxNames; more > 0 {
+		names = append(names[:maxNames], fmt.Sprint(more, " more"))
+	}
+	return " (" + strings.Join(names, ", ") + ")"
+}
+
+// setClient records the client's name for itself.
 func (c *conn) setClient(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.client = strings.Map(func(r rune) rune {
+	c.client = printable(name)
+}
+
+// printable shortens a name that a client has chosen, and makes it safe to print.
+func printable(name string) string {
+	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
 		}

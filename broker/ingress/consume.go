@@ -34,7 +34,7 @@ func (l *lane) consume(ctx context.Context, corr uint64, f *wire.Consume) error 
 	if refused != nil {
 		return l.lane.Send(l.frameError(corr, refused))
 	}
-	unmark := l.conn.markConsumer(l.lane)
+	unmark := l.conn.markConsumer(l.lane, f.Consumer)
 	features := l.conn.agreed()
 	q, ok, err := queue.Open(ctx, l.lane, f, parts, queue.Config{
 		Resolve: func(n uint32) (queue.Shard, *code.Error) {

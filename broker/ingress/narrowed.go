@@ -8,9 +8,9 @@ import (
 	"margay.dev/wire/session"
 )
 
-// markConsumer records that a lane holds claims, until the returned function is called.
-func (c *conn) markConsumer(l *session.Lane) (unmark func()) {
-	c.consumers.Store(l, struct{}{})
+// markConsumer records that a lane holds the claims of the named consumer, until the returned function is called.
+func (c *conn) markConsumer(l *session.Lane, name string) (unmark func()) {
+	c.consumers.Store(l, name)
 	return func() { c.consumers.Delete(l) }
 }
 
