@@ -3,6 +3,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -100,7 +101,9 @@ func visibleSchedules(claims *token.Claims, queue string) (_ scheduleListing, al
 
 // readSchedules adds at most limit schedules to the listing.
 func (d dataRoutes) readSchedules(ctx context.Context, c *client.Client, listing *scheduleListing, limit int) error {
-	for x, err := range c.Queue(listing.Queue).Schedules(ctx, listing.After) {
+	queue := c.Queue(listing.Queue)
+	warningOf := client.Internal.ScheduleWarnings(ctx, queue)
+	for x, err := range queue.Schedules(ctx, listing.After) {
 		if err != nil {
 			return err
 		}
@@ -111,7 +114,7 @@ func (d dataRoutes) readSchedules(ctx context.Context, c *client.Client, listing
 		listing.Schedules = append(listing.Schedules, control.ScheduleSummary{
 			Name: x.Name, Cron: cfg.Cron, Zone: cfg.Zone, Every: control.Duration(cfg.Every), TTL: control.Duration(cfg.TTL), Priority: cfg.Priority,
 			Paused: x.Paused, Next: x.Next.UTC(), Last: x.Last.UTC(), Ticks: x.Ticks, Problem: x.Problem,
-			Warning: d.cfg.DataPlane.ScheduleRules().Warning(cfg.Cron),
+			Warning: cmp.Or(warningOf(x.Name), d.cfg.DataPlane.ScheduleRules().Warning(cfg.Cron)),
 		})
 		if len(listing.Schedules) == limit {
 			break

@@ -65,6 +65,7 @@ type schedule struct {
 	Last    time.Time `json:"last,omitzero" doc:"The latest tick that was pushed"`
 	Ticks   uint64    `json:"ticks" doc:"Ticks pushed so far, without manual runs"`
 	Problem string    `json:"problem,omitempty" doc:"Why ticks cannot be pushed"`
+	Warning string    `json:"warning,omitempty" doc:"Present in the response to a GET if no group selects the schedule's messages"`
 
 	Withheld bool `json:"withheld,omitempty" doc:"The value and the headers are left out, because the credential may not read the messages"`
 }
@@ -237,7 +238,9 @@ func viewSchedule(x *client.ScheduleInfo) schedule {
 
 func listSchedules(ctx context.Context, c *call, in *listSchedulesInput) error {
 	list, size := scheduleList{Items: []schedule{}}, 0
-	for x, err := range c.session.queue(c.log).Schedules(ctx, in.Cursor) {
+	queue := c.session.queue(c.log)
+	warningOf := client.Internal.ScheduleWarnings(ctx, queue)
+	for x, err := range queue.Schedules(ctx, in.Cursor) {
 		if err != nil {
 			return err
 		}
@@ -245,7 +248,9 @@ func listSchedules(ctx context.Context, c *call, in *listSchedulesInput) error {
 			list.Next = list.Items[n-1].Name
 			break
 		}
-		list.Items = append(list.Items, viewSchedule(&x))
+		v := viewSchedule(&x)
+		v.Warning = warningOf(x.Name)
+		list.Items = append(list.Items, v)
 		size += sizeOf(x.Name, x.Config.Value, x.Config.Headers)
 	}
 	return c.ok(list)
@@ -256,7 +261,9 @@ func getSchedule(ctx context.Context, c *call, in *SchedulePath) error {
 	if err != nil {
 		return err
 	}
-	return c.ok(viewSchedule(&x))
+	v := viewSchedule(&x)
+	v.Warning = client.Internal.ScheduleWarnings(ctx, c.session.queue(c.log))(x.Name)
+	return c.ok(v)
 }
 
 func runSchedule(ctx context.Context, c *call, in *runScheduleInput) error {

@@ -15,7 +15,6 @@ import (
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -87,16 +86,10 @@ func OfWildcards(term *terminal.Terminal, group string, filter *control.KeyFilte
 	}
 }
 
-// IfUnselected warns if a queue has groups, and all their filters miss a schedule's ticks. It stays silent if
-// the key may not list the groups.
+// IfUnselected warns if no group of a queue selects a schedule's ticks.
 func IfUnselected(ctx context.Context, term *terminal.Terminal, q *client.Queue, queue, name string) {
-	groups, err := q.Groups(ctx)
-	selects := func(g *client.GroupInfo) bool {
-		return g.Config.Filter == nil || (*batch.KeyFilter)(g.Config.Filter).Matches([]byte(name))
-	}
-	if err == nil && len(groups) > 0 && !slices.ContainsFunc(groups, selects) {
-		term.Warn("warning: schedule %s of %s: the key of its messages is its name, which no group's filter selects; "+
-			"see `margay group list %[2]s`", name, queue)
+	if warning := client.Internal.ScheduleWarnings(ctx, q)(name); warning != "" {
+		term.Warn("warning: schedule %s of %s: %s; see `margay group list %[2]s`", name, queue, warning)
 	}
 }
 
