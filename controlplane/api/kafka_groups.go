@@ -13,6 +13,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/narrow"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -62,7 +63,11 @@ func (k kafkaRoutes) register() {
 	register(k.API, op("get-kafka-group", http.MethodGet, "/{group}", "Get a Kafka group with its members and lag"),
 		func(ctx context.Context, in *KafkaGroupInput) (*payload[control.KafkaGroup], error) {
 			return k.onGroup(ctx, in, func(ctx context.Context, groups KafkaGroups) (control.KafkaGroup, error) {
-				return groups.Group(ctx, in.Tenant, in.Namespace, in.Group)
+				g, err := groups.Group(ctx, in.Tenant, in.Namespace, in.Group)
+				if errors.Is(err, code.NotFound) || (err == nil && !maySeeGroup(ctx, &g)) {
+					err = noKafkaGroup(in) // the response must not show that a hidden group exists
+				}
+				return g, err
 			})
 		})
 	register(k.API, op("reset-kafka-group", http.MethodPost, "/{group}/reset", "Move the offsets of a Kafka group without members"), k.reset)
@@ -189,6 +194,38 @@ func maySeeRows(ctx context.Context, g *control.KafkaGroup) func(log string) boo
 	return func(log string) bool { return maySeeConsumers(claims, log, kind) }
 }
 
+// maySeeAllGroups reports whether the caller may know of every Kafka group in a namespace.
+func maySeeAllGroups(ctx context.Context, tenant, namespace string) bool {
+	return maySeeConsumers(claimsOf(ctx), control.FullName(tenant, namespace, "*"), control.ConsumerKafka)
+}
+
+// maySeeGroup reports whether the caller may know of a group. Call it before [sumOffsets] removes rows.
+func maySeeGroup(ctx context.Context, g *control.KafkaGroup) bool {
+	allowed := maySeeRows(ctx, g)
+	visible := func(o control.KafkaOffset) bool { return allowed(control.FullName(g.Tenant, g.Namespace, o.Log)) }
+	return maySeeAllGroups(ctx, g.Tenant, g.Namespace) || slices.ContainsFunc(g.Offsets, visible)
+}
+
+// addCommands notes which commands the caller may run on a group. Call it before [sumOffsets] removes rows.
+func addCommands(ctx context.Context, g *control.KafkaGroup) {
+	manages := func(log string) bool {
+		return mayChangeOffsets(ctx)(control.FullName(g.Tenant, g.Namespace, log)) == nil
+	}
+	if g.Protocol == control.KafkaProtocolShare { // its queue groups have its positions
+		g.Deletable = manages("*")
+		return
+	}
+	g.Deletable = narrow.AllowsSomeWholeLog(claimsOf(ctx), g.Tenant, g.Namespace, token.Manage)
+	for _, o := range g.Offsets {
+		if manages(o.Log) {
+			g.Resettable = append(g.Resettable, o.Topic)
+		} else {
+			g.Deletable = false
+		}
+	}
+	g.Resettable = slices.Compact(g.Resettable) // the rows are in order of log
+}
+
 // hideMembers removes a group's members, unless the caller may see all of its rows. If it has none, the caller
 // needs a grant on the whole namespace. Call it before [sumOffsets] removes rows.
 func hideMembers(g *control.KafkaGroup, visible func(log string) bool) {
@@ -200,7 +237,7 @@ func hideMembers(g *control.KafkaGroup, visible func(log string) bool) {
 	if !slices.ContainsFunc(rows, hidden) {
 		return
 	}
-	g.Members = []control.KafkaMember{}
+	g.Members, g.MembersHidden = []control.KafkaMember{}, true
 	for i := range g.Offsets {
 		g.Offsets[i].Member = ""
 	}
@@ -221,9 +258,13 @@ func mayChangeOffsets(ctx context.Context) func(log string) error {
 // onGroup runs an operation on one group, and returns what the caller may see of its result.
 func (k kafkaRoutes) onGroup(ctx context.Context, in *KafkaGroupInput, f func(context.Context, KafkaGroups) (control.KafkaGroup, error)) (*payload[control.KafkaGroup], error) {
 	if !k.inUse(ctx) {
-		return nil, code.New(code.NotFound, "there is no Kafka group %.255q in %s/%s", in.Group, in.Tenant, in.Namespace)
+		return nil, noKafkaGroup(in)
 	}
 	return k.visibleResult(ctx, f)
+}
+
+func noKafkaGroup(in *KafkaGroupInput) error {
+	return code.New(code.NotFound, "there is no Kafka group %.255q in %s/%s", in.Group, in.Tenant, in.Namespace)
 }
 
 // visibleResult is like onGroup, also if there is no cache of groups.
@@ -232,6 +273,7 @@ func (k kafkaRoutes) visibleResult(ctx context.Context, f func(context.Context, 
 	return out, k.with(ctx, func(ctx context.Context, groups KafkaGroups) (err error) {
 		out.Body, err = f(ctx, groups)
 		visible := maySeeRows(ctx, &out.Body)
+		addCommands(ctx, &out.Body)
 		hideMembers(&out.Body, visible)
 		sumOffsets(&out.Body, visible)
 		return err

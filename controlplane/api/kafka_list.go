@@ -62,12 +62,13 @@ func (k kafkaRoutes) list(ctx context.Context, in *kafkaGroupsInput) (*payload[c
 func listKafkaGroups(ctx context.Context, groups KafkaGroups, in *kafkaGroupsInput) kafkaListing {
 	sumVisible := func(g *control.KafkaGroup) {
 		allowed := maySeeRows(ctx, g)
+		addCommands(ctx, g)
 		hideMembers(g, allowed)
 		sumOffsets(g, func(log string) bool {
 			return allowed(log) && (in.Log == "" || log == control.FullName(in.Tenant, in.Namespace, control.StoredName(in.Log)))
 		})
 	}
-	if in.Log == "" {
+	if in.Log == "" && maySeeAllGroups(ctx, in.Tenant, in.Namespace) {
 		names, err := groups.Names(ctx, in.Tenant, in.Namespace)
 		return kafkaListing{names: names, complete: err == nil, read: func(names []string) ([]control.KafkaGroup, error) {
 			some, err := groups.Named(ctx, in.Tenant, in.Namespace, names)
@@ -77,12 +78,12 @@ func listKafkaGroups(ctx context.Context, groups KafkaGroups, in *kafkaGroupsInp
 			return some, err
 		}}
 	}
-	// Only its offsets show whether a group uses a log, so all are read.
+	// Only its offsets show whether a group uses a log that was asked for, and that the caller may see. So all are read.
 	all, err := groups.Groups(ctx, func(tenant, namespace string) bool { return tenant == in.Tenant && namespace == in.Namespace })
 	listing, byName := kafkaListing{complete: err == nil}, map[string]control.KafkaGroup{}
 	for _, g := range all {
 		sumVisible(&g)
-		if in.Log == "" || len(g.Offsets) > 0 {
+		if len(g.Offsets) > 0 {
 			listing.names, byName[g.Name] = append(listing.names, g.Name), g
 		}
 	}

@@ -77,13 +77,19 @@ func testMembersAreShownOnlyWithGrantsOnTheirTopics(t *testing.T) {
 		}
 		rest := s.controlAs(key)
 		listed, _, err := rest.KafkaGroups(within(t), "default", "default")
-		if must(t, err); len(listed) != 3 {
+		if must(t, err); len(listed) != 3*want {
 			t.Fatalf("listed %+v", listed)
 		}
 		for _, g := range listed {
 			one, err := rest.KafkaGroup(within(t), "default", "default", g.Name)
 			must(t, err)
 			shown["the listing of "+g.Name], shown["the route of "+g.Name] = len(g.Members), len(one.Members)
+		}
+		if want == 0 {
+			for _, name := range []string{"classic", "modern", "share"} {
+				_, err := rest.KafkaGroup(within(t), "default", "default", name)
+				expectError(t, "get "+name+" without a grant on its topic", err, code.NotFound)
+			}
 		}
 		for path, got := range shown {
 			if got != want {

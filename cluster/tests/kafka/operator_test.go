@@ -212,8 +212,12 @@ func testOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
 	limited, err := control.NewClient(cfg)
 	must(t, err)
 	defer limited.Close()
-	if got := awaitLags(t, limited, "g", "mine/0:1+1"); got.Lag != 1 {
+	got := awaitLags(t, limited, "g", "mine/0:1+1")
+	if got.Lag != 1 {
 		t.Errorf("the lag of %d includes a hidden log", got.Lag)
+	}
+	if !got.MembersHidden || got.Deletable || !slices.Equal(got.Resettable, []string{"mine"}) {
+		t.Errorf("got %+v, want hidden members, and only the reset of mine", got)
 	}
 	var secret string
 	eventually(t, "the listing has both logs", func() bool {

@@ -140,6 +140,9 @@ func (k *kafkaScope) print(g *control.KafkaGroup) error {
 	}
 	if k.Format() == output.Text {
 		err := k.Line("Kafka group %s is %s, with %s and a lag of %s", k.Bold(human.Printable(g.Name)), kafkaState(g), human.Count(len(g.Members), "member"), human.KafkaLag(g))
+		if err == nil && g.MembersHidden {
+			err = k.Line("Its members are left out, because this key lacks a grant on some of its logs")
+		}
 		if err == nil && g.Protocol == control.KafkaProtocolConsumer {
 			err = k.Line("It uses group.protocol=consumer, so the brokers assign its partitions")
 		}
