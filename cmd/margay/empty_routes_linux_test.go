@@ -39,6 +39,7 @@ var (
 		"close-tenant-connection": {path: "1"},
 		"commit-cursor":           {path: "s r", query: "position=p"},
 		"delete-cache":            {path: "c"},
+		"delete-cache-key":        {path: "c", body: `{"key":"aw==","version":1}`, bodies: []string{`{}`, `{"key":"","version":1}`, `{"key":"aw==","version":0}`}},
 		"delete-cursor":           {path: "s r"},
 		"delete-group":            {path: "q g"},
 		"delete-kafka-group":      {path: "kg"},

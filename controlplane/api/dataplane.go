@@ -87,6 +87,7 @@ func (a *API) registerDataPlane() {
 	d.registerConnections()
 	d.registerSchedules()
 	d.registerCompaction()
+	d.registerKeyDeletion()
 	d.registerProcessors()
 	a.kafka = kafkaRoutes{d}
 	a.kafka.register()

@@ -24,7 +24,7 @@ type permission struct {
 	anyone  bool
 	admin   bool
 	actions []token.Action
-	// someKeys also admits a grant that is limited to keys: of consume on a log, or of publish in a namespace.
+	// someKeys also admits a grant that is limited to keys: one of the actions on a log, or publish in a namespace.
 	// The handler must apply that limit. Those of [registerOnLog] leave it to the brokers.
 	someKeys bool
 	// backup also admits the grant backup.
@@ -49,6 +49,11 @@ func onLog(actions ...token.Action) map[string]any {
 // onOwnGroups returns the metadata of an operation on groups that a consumer of some keys may use too.
 func onOwnGroups() map[string]any {
 	return map[string]any{permissionKey: permission{actions: []token.Action{token.Consume, token.Manage}, someKeys: true}}
+}
+
+// onOwnKeys returns the metadata of a write that a publisher of some keys may use too.
+func onOwnKeys() map[string]any {
+	return map[string]any{permissionKey: permission{actions: []token.Action{token.Write, token.Publish}, someKeys: true}}
 }
 
 // onOwnSchedules returns the metadata of a listing that a publisher of some keys may use too.
@@ -126,7 +131,11 @@ func (p permission) check(claims *token.Claims, tenant, namespace, name string) 
 	default:
 		// A grant that is limited to some keys does not cover the log as a whole.
 		allowed = slices.ContainsFunc(p.actions, func(a token.Action) bool { return claims.AllowsKey(a, resource, nil) })
-		allowed = allowed || (p.someKeys && claims.ConsumeLimits(resource) != nil)
+		if p.someKeys && slices.Contains(p.actions, token.Publish) {
+			allowed = allowed || claims.Allows(token.Publish, resource)
+		} else if p.someKeys {
+			allowed = allowed || claims.ConsumeLimits(resource) != nil
+		}
 	}
 	if !allowed {
 		p.backup = false // a user of one log should not ask for a grant on all

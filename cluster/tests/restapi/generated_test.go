@@ -109,6 +109,8 @@ func (d *driver) sendBadInput(op operation, parameters []string, body string) {
 	limit := 64 << 10
 	if strings.HasSuffix(op.path, "/apply") {
 		limit = 8 << 20
+	} else if strings.Contains(op.path, "/dead-letters/") || strings.HasSuffix(op.path, "/keys/delete") {
+		limit = 4 << 20
 	}
 	d.expectProblem(op.ID+" with a large body", http.StatusRequestEntityTooLarge, d.send(op.method, url, d.bearer, body+strings.Repeat(" ", limit)))
 }
@@ -229,6 +231,7 @@ func (d *driver) driveReaders() {
 		200 get-key-placement default default keyed
 		201 create-cache default default {"name":"erased"}
 		200 compact-log default default erased {}
+		409 delete-cache-key default default erased {"key":"aw==","version":1}
 		200 find-processors
 		404 get-processor default default erased
 		404 resume-processor default default erased {"accept_loss":true,"blocks":[{"shard":0,"offset":0}]}

@@ -63,6 +63,7 @@ const (
 		set-queue HOME q {"name":"q","dedup_window":"7m"}
 		delete-queue HOME q
 		compact-log HOME c {}
+		delete-cache-key HOME c {"key":"aw==","version":1}
 		set-key-placement HOME keyed {"keys":"scattered"}
 		create-group HOME q {"name":"new"}
 		set-group-settings HOME q g {"ack_wait":"7m"}

@@ -62,6 +62,8 @@ GET /logs/s/cursors
 DELETE /logs/s/cursors/subscribe
 DELETE /logs/s/cursors/other
 POST /logs/s/compact
+POST /logs/c/keys/delete {"key":"YS9i","version":1}
+POST /logs/c/keys/delete {"key":"Yg==","version":1}
 GET /logs/s/key-placement
 GET /kafka-groups
 GET /kafka-groups/k
