@@ -15,7 +15,7 @@ import { applyTheme } from "./shell/theme";
 function App() {
   const { loading, caller, error } = useStore(session);
   if (loading) return null;
-  return caller ? <Shell caller={caller} /> : <SignIn error={error} />;
+  return caller ? <Shell caller={caller} linkError={error} /> : <SignIn error={error} />;
 }
 
 applyTheme();

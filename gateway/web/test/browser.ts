@@ -84,6 +84,14 @@ export class Browser {
   cell = (row: Locator, text: string | RegExp) =>
     row.locator("td").getByText(text, { exact: true }).first().waitFor();
 
+  /** Replaces the session with that of an API key. */
+  async signIn(key: string) {
+    await this.button("Sign out").click();
+    await this.go("");
+    await this.submit({ "API key or token": key });
+    await this.button("Sign out").waitFor();
+  }
+
   /** Saves a screenshot if they are wanted, for a view that needs no audit of its own. */
   async shoot(name: string) {
     if (screenshots)
@@ -112,9 +120,9 @@ export class Browser {
       );
       if (await page.evaluate("document.documentElement.scrollWidth > innerWidth"))
         this.problems.push(`${name} is wider than ${viewport.width}px`);
-      const scrolls =
-        "[...document.querySelectorAll('.scroller:has(.fill)')].some((s) => s.scrollWidth > s.clientWidth)";
-      if (viewport === desktop && (await page.evaluate(scrolls)))
+      const hides =
+        "[...document.querySelectorAll('.scroller:has(.fill)')].some((s) => s.matches('.compact') || s.scrollWidth > s.clientWidth)";
+      if (viewport === desktop && (await page.evaluate(hides)))
         this.problems.push(`a table of ${name} hides columns`);
       await this.shoot(`${name}-${colorScheme}`);
     }

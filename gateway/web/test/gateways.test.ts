@@ -130,3 +130,27 @@ test("changes no dead letter while a shard is unavailable, and says what is miss
   assert.equal(await dead(), 0);
   ui.expectClean(/status of 50[34]/);
 });
+
+test("names the shard that a live tail lacks, and shows the records of the others", async () => {
+  await margay.run("stream create halved --shards 2 --replicas 1");
+  const { items } = await margay.read(`${base}/logs/halved/shards`);
+  assert.notEqual(items[0].leader, items[1].leader);
+  const keys: string[] = []; // by shard
+  for (let i = 0; !keys[0] || !keys[1]; i++)
+    keys[JSON.parse(await margay.run(`pub halved earlier --key k${i} -o json`)).shard] = `k${i}`;
+  await ui.page.goto("about:blank");
+  await ui.page.goto(await linkAt(gateway));
+  await ui.see("Shards serving");
+  await margay.run("cluster kill", items[1].leader);
+  await ui.go("streams/default/default/halved/live-tail");
+  await ui.see(/some shards are unavailable: shard 1/);
+  await ui.see(/^live$/);
+  await margay.run(`pub halved still-here --key ${keys[0]}`);
+  await ui.cell(ui.rows("Newest records"), "still-here");
+
+  await margay.run("cluster start", items[1].leader);
+  await ui.page.getByText("some shards are unavailable").waitFor({ state: "detached" });
+  await margay.run(`pub halved back-again --key ${keys[1]}`);
+  await ui.cell(ui.rows("Newest records"), "back-again");
+  ui.expectClean(/status of 50[34]/);
+});

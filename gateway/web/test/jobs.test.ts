@@ -43,9 +43,7 @@ async function signInWith(name: string, grant: string) {
   const [action, resource = "*"] = grant.split(":");
   const spec = { name, grants: [{ actions: [action], resource }] };
   const { secret } = await api("POST", "/v1/tenants/acme/keys", {}, JSON.stringify(spec));
-  await ui.button("Sign out").click();
-  await ui.go("");
-  await ui.submit({ "API key or token": secret });
+  await ui.signIn(secret);
   await ui.see("Your access");
 }
 

@@ -7,6 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { parseGrant } from "../src/text/grants";
 
 const binary = process.env.MARGAY_TEST_BINARY || join(import.meta.dirname, "../../../bin/margay");
 
@@ -76,6 +77,12 @@ export class Margay {
       await this.api("POST", `${queue}/groups/g/settle`, JSON.stringify({ items }));
       left -= items.length;
     }
+  }
+
+  /** Creates an API key in the tenant default, and returns its secret. */
+  async key(name: string, ...grants: string[]): Promise<string> {
+    const spec = JSON.stringify({ name, grants: grants.map(parseGrant) });
+    return JSON.parse(String(await this.api("POST", "/v1/tenants/default/keys", spec))).secret;
   }
 
   /** Gets a JSON document as an operator. */

@@ -26,25 +26,7 @@ export async function readJobs(path: string, signal: AbortSignal): Promise<JobPa
   return page;
 }
 
-/** A request's body has up to 64 KiB, and an id in it up to 28 bytes. */
-const maxBatch = 2000;
-
-/** Splits ids into batches that each become one command of one shard. */
-export function batchesOf(ids: string[]): string[][] {
-  const byShard = new Map<string, string[]>();
-  for (const id of ids) {
-    const shard = id.slice(0, id.indexOf("/"));
-    if (!byShard.has(shard)) byShard.set(shard, []);
-    byShard.get(shard)?.push(id);
-  }
-  return [...byShard.values()].flatMap((all) =>
-    Array.from({ length: Math.ceil(all.length / maxBatch) }, (_, i) =>
-      all.slice(i * maxBatch, (i + 1) * maxBatch),
-    ),
-  );
-}
-
-/** One action takes about this many jobs at most, which bounds the time to count them. */
+/** One action takes about this many jobs at most, which bounds the time to count them and the request's size. */
 const maxSelection = 100_000;
 
 /** Returns the ids of a listing's jobs from all its pages, and whether it has stopped early. */

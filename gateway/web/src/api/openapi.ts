@@ -43,7 +43,7 @@ export type ApiDocument =
 
 export interface Connection {
   /**
-   * Library name that the client reported
+   * The library, or kafka and the client.id, as the client reported it. The names of its consumers follow in parentheses
    */
   client: string;
   connected: string;
@@ -114,6 +114,10 @@ export interface Consumer {
    * Full name
    */
   log: string;
+  /**
+   * Records of a stream that retention or a trim has deleted before a subscription or a processor read them. They are not part of lag, and count until the cursor passes them
+   */
+  lost?: number;
   /**
    * Time of the oldest figure
    */
@@ -232,6 +236,10 @@ export interface Cursor {
    * Retained records that have not been read
    */
   lag: number;
+  /**
+   * Records of a stream that retention or a trim has deleted before they were read
+   */
+  lost?: number;
   name: string;
   /**
    * Offset of the next record to read
@@ -897,6 +905,10 @@ export interface Usage {
    */
   bytes?: number;
   /**
+   * Lasting states in which the log refuses requests, or has lost records
+   */
+  conditions?: LogCondition[];
+  /**
    * Dead letters of all groups of a queue
    */
   dead?: number;
@@ -964,6 +976,20 @@ export interface Usage {
    * Whether a broker is still comparing the queue with the filters, so that unmatched may be too low or too high
    */
   unmatched_is_estimate?: boolean;
+}
+export interface LogCondition {
+  /**
+   * queue_full, max_keys, dedup_ids, producers_full, limit_reached, quota, erasure_waits, shard_closed or records_lost. Later releases may add others
+   */
+  name: string;
+  /**
+   * The cause in the first of the shards, and its remedy
+   */
+  reason: string;
+  /**
+   * The shards that have the condition
+   */
+  shards?: number[];
 }
 export interface LogRates {
   bytes_in: number;
@@ -1358,6 +1384,10 @@ export interface GatewaySchedule {
    */
   value?: unknown;
   /**
+   * Present in the response to a GET if no group selects the schedule's messages
+   */
+  warning?: string;
+  /**
    * The value and the headers are left out, because the credential may not read the messages
    */
   withheld?: boolean;
@@ -1367,6 +1397,10 @@ export interface GatewaySchedule {
   zone?: string;
 }
 export interface KafkaGroup {
+  /**
+   * Whether the token may delete the group
+   */
+  deletable?: boolean;
   /**
    * Number of the last completed rebalance; with the consumer protocol, the group's epoch
    */
@@ -1387,6 +1421,10 @@ export interface KafkaGroup {
    * With the classic protocol, as of the last completed rebalance
    */
   members: KafkaMember[];
+  /**
+   * Whether members is left empty, because the token lacks a grant on some of the group's logs
+   */
+  members_hidden?: boolean;
   name: string;
   namespace: string;
   /**
@@ -1405,6 +1443,10 @@ export interface KafkaGroup {
    * Only for a share group: the name of its group in each of its logs. Offsets then has the lowest unsettled offsets and the backlog of those, if the token grants consume or manage
    */
   queue_group?: string;
+  /**
+   * The topics in offsets that the token may reset
+   */
+  resettable?: string[];
   state: "empty" | "rebalancing" | "stable";
   tenant: string;
   /**
@@ -1662,7 +1704,7 @@ export interface ScheduleSummary {
    */
   ttl?: string;
   /**
-   * Why the cron expression may not mean what its author meant
+   * Why the schedule may not do what its author meant: a doubtful cron expression, or a key that no group selects
    */
   warning?: string;
   /**

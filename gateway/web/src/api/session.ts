@@ -14,6 +14,7 @@ interface Access {
   caller: Caller;
 }
 
+/** With a caller, the error is that of a link which has failed to replace the session. */
 export const session = new Store<{ loading?: boolean; caller?: Caller; error?: Error }>({
   loading: true,
 });
@@ -98,6 +99,11 @@ export async function signOut() {
 
 const linkCode = () => /^#\/signin\/(.+)/.exec(location.hash)?.[1];
 
+async function resume() {
+  if (localStorage.getItem(proofKey)) await refresh(false);
+  else end();
+}
+
 async function restore() {
   const code = linkCode();
   session.set({ loading: true });
@@ -105,14 +111,15 @@ async function restore() {
     if (code) location.replace("#/");
     // Any site can open a link, which must not silently switch the user to another tenant.
     if (code && (!localStorage.getItem(proofKey) || confirm("Replace your current session?"))) {
-      await signIn({ code });
-    } else if (localStorage.getItem(proofKey)) {
-      await refresh(false);
+      await signIn({ code }).catch(async (error) => {
+        await resume(); // a link that fails replaces nothing
+        throw error;
+      });
     } else {
-      end();
+      await resume();
     }
   } catch (error) {
-    session.set({ error: toError(error) });
+    session.set({ caller: session.value.caller, error: toError(error) });
   }
 }
 

@@ -60,7 +60,9 @@ export function useTail<T>(path: string) {
       }).catch(toError);
       if (stop.signal.aborted) return;
       if (isFatal(error)) return setStatus({ state: "stopped", error: toError(error) });
-      setStatus({ state: "reconnecting" });
+      // The end of a token or a connection is routine. Any other failure explains an empty list.
+      const explains = error instanceof ApiError && !hasStatus(error, 401);
+      setStatus({ state: "reconnecting", error: explains ? error : undefined });
       retry = window.setTimeout(connect, retryMs);
     };
     setStatus({ state: "connecting" });

@@ -2,8 +2,10 @@
 
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { toError } from "../api/http";
+import { session } from "../api/session";
 import type { Caller, Status } from "../api/types";
 import { route } from "../hooks/browser";
+import { useKeptFocus } from "../hooks/focus";
 import { useRealNames } from "../hooks/names";
 import { useQuery } from "../hooks/query";
 import { useStore } from "../hooks/store";
@@ -94,13 +96,14 @@ function focusSearch(event: KeyboardEvent) {
   }
 }
 
-export function Shell({ caller }: { caller: Caller }) {
+export function Shell({ caller, linkError }: { caller: Caller; linkError?: Error }) {
   const path = useStore(route);
   const page = pageOf(path);
   const main = useRef<HTMLElement>(null);
   const previous = useRef(page);
   const status = useQuery<Status>(caller.operator ? "/v1/status" : undefined);
   useRealNames();
+  useKeptFocus(main);
   // A single node records its traffic only while it is polled.
   useQuery(caller.operator ? "/v1/nodes" : undefined, 4000);
   useEffect(() => {
@@ -123,6 +126,12 @@ export function Shell({ caller }: { caller: Caller }) {
         health={status.error ? "unreachable" : healthOf(status.data)}
       />
       <main class="stack" ref={main} tabIndex={-1}>
+        <Alert error={linkError}>
+          <span>You are still signed in as {caller.name}.</span>
+          <button type="button" onClick={() => session.set({ caller })}>
+            Dismiss
+          </button>
+        </Alert>
         <Page
           key={page}
           path={path}

@@ -3,6 +3,8 @@
 // An editor reads its resource again before it saves, and passes the fields that it will write to a
 // guard. It then overwrites no value that the user has not seen.
 
+import { createContext } from "preact";
+import { useContext } from "preact/hooks";
 import { escapeControls } from "../text/bytes";
 import { Facts } from "./layout";
 
@@ -27,13 +29,25 @@ export class Conflict extends Error {
 /** Throws a Conflict if a field's current value is new to the user. It reports each value once. */
 export type Guard = (edits: Edit[]) => void;
 
-export function newGuard(): Guard {
-  const reported = new Map<string, string>();
+/** The values that a dialog's conflicts have reported, by label. */
+export const Reported = createContext<ReadonlyMap<string, string>>(new Map());
+
+/** Returns a guard that knows what has been reported, and passes that to report with each addition. */
+export function guardOf(
+  reported: ReadonlyMap<string, string>,
+  report: (values: ReadonlyMap<string, string>) => void,
+): Guard {
   return (edits) => {
     const changed = edits.filter((e) => e.current !== (reported.get(e.label) ?? e.shown));
-    for (const e of changed) reported.set(e.label, e.current);
-    if (changed.length > 0) throw new Conflict(changed);
+    if (changed.length === 0) return;
+    report(new Map([...reported, ...changed.map((e) => [e.label, e.current] as const)]));
+    throw new Conflict(changed);
   };
+}
+
+/** Updates the values with which an editor opened. It must describe what a save keeps with these. */
+export function useCurrent<T extends Record<string, string>>(shown: T): T {
+  return { ...shown, ...Object.fromEntries(useContext(Reported)) };
 }
 
 /** A longer value would push the form's button far out of view. */

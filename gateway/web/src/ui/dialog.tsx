@@ -6,7 +6,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { route } from "../hooks/browser";
 import { reloadAll } from "../hooks/query";
 import { Store, useStore } from "../hooks/store";
-import { type Guard, newGuard } from "./conflict";
+import { type Guard, guardOf, Reported } from "./conflict";
 import { notify, Warning } from "./feedback";
 import { type Fields, Form } from "./form";
 
@@ -104,7 +104,7 @@ function ReviewForm({
 
 function ActionForm({ label, confirm = label, tone, run, children }: ActionProps) {
   const [review, setReview] = useState<Review>();
-  const [guard] = useState(newGuard);
+  const [reported, report] = useState<ReadonlyMap<string, string>>(new Map());
   const first = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
     if (!review) first.current?.querySelector<HTMLElement>("input, textarea, select")?.focus();
@@ -123,9 +123,9 @@ function ActionForm({ label, confirm = label, tone, run, children }: ActionProps
         <Form
           label={confirm}
           danger={tone === "danger" && confirm === label}
-          submit={(fields) => finish(run(fields, guard))}
+          submit={(fields) => finish(run(fields, guardOf(reported, report)))}
         >
-          {children}
+          <Reported.Provider value={reported}>{children}</Reported.Provider>
         </Form>
       </div>
       {review && (

@@ -97,7 +97,8 @@ export function Alert({ error, children }: { error?: Error; children?: Component
     <div class="alert bad" role="alert">
       <CircleAlert />
       <p>
-        <strong>{capitalize(error.message)}</strong>
+        {/* The message may begin with a name, which must keep its case. */}
+        <strong>Error: {error.message}</strong>
         {remedy && `\n${capitalize(remedy)}.`}
       </p>
       {children}

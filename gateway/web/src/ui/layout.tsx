@@ -46,7 +46,7 @@ interface CardProps {
 
 export function Card({ title, tools, children }: CardProps) {
   return (
-    <section class="card" aria-label={title}>
+    <section class="card" aria-label={title} tabIndex={-1}>
       <header>
         <h2>{title}</h2>
         <div class="row">{tools}</div>

@@ -2,7 +2,7 @@
 
 import { ArrowDown, ArrowUp } from "lucide-preact";
 import type { ComponentChildren } from "preact";
-import { useRef } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { setParams } from "../hooks/browser";
 import type { Listing } from "../hooks/query";
 import { Store, useStore } from "../hooks/store";
@@ -14,10 +14,10 @@ export interface Column<T> {
   cell(item: T): ComponentChildren;
   /** A fill column takes the remaining width and is clipped to it. A prose column wraps. */
   kind?: "number" | "fill" | "prose" | "actions";
-  /** Whether narrow screens leave the column out. */
+  /** Whether a compact table leaves the column out. */
   minor?: boolean;
-  /** Whether narrow screens show its cells inside those of the fill column, without its title. */
-  folds?: boolean;
+  /** Whether a compact table shows its cells inside those of the fill column, or else of the first. */
+  folds?: boolean | "titled";
   /** The value of the parameter "sort" that the heading sets. Numbers sort largest first. */
   sort?: string;
 }
@@ -33,10 +33,37 @@ interface Props<T> {
   note?: string;
 }
 
-// The style sheet hides the minor columns at the same width.
 const narrowScreen = matchMedia("(width < 800px)");
 const isNarrow = new Store(narrowScreen.matches);
 narrowScreen.addEventListener("change", () => isNarrow.set(narrowScreen.matches));
+
+/**
+ * Reports whether a table must be compact: on a phone, and wherever its columns would push its names
+ * or actions out of view. The width that they need depends on the rows, so it is measured.
+ */
+function useCompact(scroller: { current: HTMLElement | null }, hasRows: boolean) {
+  const narrow = useStore(isNarrow);
+  const [width, setWidth] = useState(0);
+  const [needed, setNeeded] = useState(0);
+  const compact = narrow || width < needed;
+  useLayoutEffect(() => {
+    const element = hasRows && scroller.current;
+    if (!element) return;
+    // A change of layout inside the observer's callback would be reported as an error.
+    const observer = new ResizeObserver(() =>
+      requestAnimationFrame(() => setWidth(element.clientWidth)),
+    );
+    observer.observe(element);
+    return () => observer.disconnect();
+  }, [scroller, hasRows]);
+  useLayoutEffect(() => {
+    const element = scroller.current;
+    if (compact || !element || element.scrollWidth <= element.clientWidth) return;
+    setWidth(element.clientWidth);
+    setNeeded(element.scrollWidth);
+  });
+  return compact;
+}
 
 const classOf = <T,>({ kind, minor }: Column<T>) => `${kind ?? ""} ${minor ? "minor" : ""}`;
 
@@ -66,10 +93,12 @@ export function Table<T>({ listing, columns, id, empty, sort, note }: Props<T>) 
   const waiting = Boolean(sort) && !listing.data && !listing.error && previous.current.length > 0;
   const items = waiting ? previous.current : (listing.data?.items ?? []);
   previous.current = items;
-  const narrow = useStore(isNarrow);
+  const scroller = useRef<HTMLDivElement>(null);
+  const compact = useCompact(scroller, items.length > 0);
   const all = columns.filter((column) => column !== false);
-  const folded = all.filter((column) => narrow && column.folds);
+  const folded = all.filter((column) => compact && column.folds);
   const shown = all.filter((column) => !folded.includes(column));
+  const host = shown.find((column) => column.kind === "fill") ?? shown[0];
   return (
     <>
       {!waiting && <Progress query={listing} />}
@@ -78,7 +107,7 @@ export function Table<T>({ listing, columns, id, empty, sort, note }: Props<T>) 
         (listing.pager?.index && !note ? <Empty title="No further results" /> : empty)}
       {items.length > 0 && (
         // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
-        <div class="scroller" tabIndex={0}>
+        <div class={compact ? "scroller compact" : "scroller"} ref={scroller} tabIndex={0}>
           <table aria-busy={waiting}>
             <thead>
               <tr>
@@ -93,9 +122,10 @@ export function Table<T>({ listing, columns, id, empty, sort, note }: Props<T>) 
                   {shown.map((c) => (
                     <td key={c.title} class={classOf(c)}>
                       {c.cell(item)}
-                      {c.kind === "fill" &&
+                      {c === host &&
                         folded.map((f) => (
                           <div key={f.title} class="folded">
+                            {f.folds === "titled" && <span class="muted">{f.title} </span>}
                             {f.cell(item)}
                           </div>
                         ))}

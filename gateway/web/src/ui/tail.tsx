@@ -15,10 +15,12 @@ interface Props<T> {
   columns: Column<T>[];
   empty: ComponentChildren;
   order?(a: T, b: T): number;
+  /** Says which messages the list lacks. */
+  warning?: ComponentChildren;
 }
 
 /** The newest messages of a tail or watch. */
-export function Tail<T>({ title, path, filter, columns, empty, order }: Props<T>) {
+export function Tail<T>({ title, path, filter, columns, empty, order, warning }: Props<T>) {
   const { items, received, state, error, paused, setPaused } = useTail<T>(path);
   const tools = (
     <>
@@ -34,11 +36,12 @@ export function Tail<T>({ title, path, filter, columns, empty, order }: Props<T>
   return (
     <Card title={title} tools={tools}>
       <Alert error={error} />
+      {warning}
       <Table<T & { serial: number }>
         listing={{ data: { items: order ? items.toSorted(order) : items } }}
         columns={columns}
         id={(item) => item.serial}
-        empty={!error && empty}
+        empty={state === "live" && !warning && empty}
       />
     </Card>
   );

@@ -7,7 +7,7 @@ import { realName } from "../../hooks/names";
 import { usePages } from "../../hooks/query";
 import { timestamp } from "../../text/format";
 import { contentColumns } from "../../ui/content";
-import { Ago, Badge, Empty } from "../../ui/feedback";
+import { Ago, Badge, Empty, Warning } from "../../ui/feedback";
 import { Search } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
@@ -51,7 +51,7 @@ export function Keys({ log }: { log: Log }) {
           { title: "Written", minor: true, cell: (e) => <Ago time={e.append_time} /> },
           {
             title: "Expires",
-            minor: true,
+            folds: "titled",
             cell: (e) => <Ago time={e.expires} otherwise="never" />,
           },
           may(log, "write", "publish") && {
@@ -76,6 +76,11 @@ export function Changes({ log }: { log: Log }) {
     <Tail<Change>
       title="Newest changes"
       path={keysPath(log, filter)}
+      warning={
+        log.state === "unavailable" && (
+          <Warning>Changes may be missing, because some shards are unavailable.</Warning>
+        )
+      }
       filter={<Search label="Key prefix or pattern" />}
       empty={
         <Empty title="Waiting for changes">

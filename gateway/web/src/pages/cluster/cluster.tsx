@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TriangleAlert } from "lucide-preact";
-import type { Status, Traffic } from "../../api/types";
+import type { Status, StatusWarning, Traffic } from "../../api/types";
+import { realName } from "../../hooks/names";
 import { useQuery } from "../../hooks/query";
 import { plural } from "../../text/format";
 import { PageHeader, Tabs } from "../../ui/layout";
@@ -46,6 +47,19 @@ export function FailedChecks({ status }: { status?: Status }) {
 
 const siteWarnings = ["standby", "read_only", "key_expiry", "key_memory", "audit_outbox"];
 
+/** A warning on a line of its own, with a link to its log. */
+function Reason({ warning: { log, reason } }: { warning: StatusWarning }) {
+  const at = log ? reason.indexOf(log) : -1;
+  if (!log || at < 0) return <>{`\n${reason}`}</>;
+  return (
+    <>
+      {`\n${reason.slice(0, at)}`}
+      <a href={`#/logs/${log}`}>{realName(log)}</a>
+      {reason.slice(at + log.length)}
+    </>
+  );
+}
+
 export function LogWarnings({ status }: { status?: Status }) {
   if (!status?.warnings?.length) return null;
   const ofSite = status.warnings.some(({ name }) => siteWarnings.includes(name));
@@ -54,7 +68,9 @@ export function LogWarnings({ status }: { status?: Status }) {
       <TriangleAlert />
       <p>
         <strong>{ofSite ? "This site needs attention" : "Some logs need attention"}</strong>
-        {`\n${status.warnings.map((warning) => warning.reason).join("\n")}`}
+        {status.warnings.map((warning, i) => (
+          <Reason key={i} warning={warning} />
+        ))}
         {status.warnings.some(({ name }) => name === "key_memory") && (
           <>
             {"\nThe "}

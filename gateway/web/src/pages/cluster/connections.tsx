@@ -33,7 +33,7 @@ function NoMatch({ more }: { more: boolean }) {
   if (more) return <Empty title="No match so far">Press Next to search more connections.</Empty>;
   return (
     <Empty title="No connections match">
-      The filter looks at the identity, client, address and broker.
+      The filter looks at the identity, client, consumers' names, address and broker.
     </Empty>
   );
 }
@@ -68,28 +68,24 @@ export function ConnectionsPage({ caller }: { caller: Caller }) {
           }
           columns={[
             {
-              title: "Identity",
+              title: "Identity and client",
               kind: "fill",
               cell: (c) => {
                 const subject = escapeControls(c.subject);
                 return (
-                  <div class="clip" title={subject}>
-                    {caller.operator && <span class="muted">{c.tenant}/</span>}
-                    <strong>{subject}</strong>
-                  </div>
+                  <>
+                    <div class="clip" title={subject}>
+                      {caller.operator && <span class="muted">{c.tenant}/</span>}
+                      <strong>{subject}</strong>
+                    </div>
+                    <small class="wraps">
+                      <Data text={c.client} limit={c.client.length} />
+                    </small>
+                  </>
                 );
               },
             },
-            {
-              title: "Client",
-              minor: true,
-              cell: (c) => (
-                <div class="clip short" title={c.client}>
-                  <Data text={c.client} />
-                </div>
-              ),
-            },
-            { title: "Address", cell: (c) => <code>{c.remote}</code> },
+            { title: "Address", folds: true, cell: (c) => <code>{c.remote}</code> },
             { title: "Broker", minor: true, cell: (c) => c.node },
             {
               title: "Subscriptions",

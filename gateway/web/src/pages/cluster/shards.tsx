@@ -54,7 +54,7 @@ const columns: Column<Shard>[] = [
     cell: (s) => (
       <>
         <Badge state={s.state} />
-        {s.reason && <small class="reason">{s.reason}</small>}
+        {s.reason && <small class="wraps">{s.reason}</small>}
       </>
     ),
   },

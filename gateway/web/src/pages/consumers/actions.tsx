@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { get, logPath, send } from "../../api/client";
-import type { Group } from "../../api/types";
+import { get, logPath, may, send, withQuery } from "../../api/client";
+import { session } from "../../api/session";
+import type { Group, Log, Page } from "../../api/types";
 import { realName } from "../../hooks/names";
+import { useQuery } from "../../hooks/query";
+import { useStore } from "../../hooks/store";
 import { hasParts } from "../../text/filters";
 import { count, plural } from "../../text/format";
 import { Action, type Review } from "../../ui/dialog";
@@ -145,7 +148,16 @@ export function DeleteGroup({
   );
 }
 
+/** Reports whether the caller may delete a subscription: as its log's manager, or under its name. */
+function useMayDelete({ log, name }: Target) {
+  const { caller } = useStore(session);
+  const certain = caller?.operator || caller?.name === name;
+  const logs = useQuery<Page<Log>>(certain ? undefined : withQuery("/v1/logs", { log }), 60_000);
+  return certain || logs.data?.items?.some((l) => l.log === log && may(l, "manage"));
+}
+
 export function DeleteSubscription({ log, name, lag }: Target & { lag?: number }) {
+  if (!useMayDelete({ log, name })) return null;
   const path = `${logPath({ log }, "logs")}/cursors/${encodeURIComponent(name)}`;
   const run = () => send("DELETE", path).then(() => `Deleted ${name}`);
   return (

@@ -14,7 +14,7 @@ import { Card, PageHeader } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
 import { blockText, processorAddress } from "../processors/processors";
 import { DeleteGroup, DeleteSubscription, PauseGroup, SeekGroup } from "./actions";
-import { Delayed, kafkaGroupAddress, Lag } from "./lag";
+import { Delayed, kafkaGroupAddress, Lag, Lost } from "./lag";
 import { StuckMark } from "./stuck";
 import { KafkaTransactions } from "./transactions";
 
@@ -143,7 +143,16 @@ export function LaggingConsumers() {
         empty={<Empty title="No consumers yet" command="margay group create QUEUE NAME" />}
         columns={[
           { title: "Consumer", kind: "fill", cell: (c) => <Name consumer={c} /> },
-          { title: "State", folds: true, cell: (c) => <State consumer={c} /> },
+          {
+            title: "State",
+            folds: true,
+            cell: (c) => (
+              <div class="line">
+                <State consumer={c} />
+                <Lost records={c.lost} />
+              </div>
+            ),
+          },
           { title: "Dead letters", cell: (c) => <Dead consumer={c} /> },
           { title: "Lag", kind: "number", cell: (c) => <Lag consumer={c} /> },
           ...delayedColumn(consumers.data),
@@ -214,6 +223,7 @@ export function ConsumersPage() {
                 <div class="line">
                   <State consumer={c} />
                   <Dead consumer={c} />
+                  <Lost records={c.lost} />
                 </div>
               ),
             },

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { get, namespacePath, send } from "../../api/client";
+import { get, namespacePath, send, withQuery } from "../../api/client";
+import { hasStatus } from "../../api/http";
 import type { Consumer, KafkaGroup, KafkaOffset } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { useQuery, useSlices } from "../../hooks/query";
@@ -30,6 +31,9 @@ const lagOf = (g: KafkaGroup) => atLeast(g.lag, g.lag_is_lower_bound || g.incomp
 
 const partitionsOf = (g: KafkaGroup) => [...g.offsets, ...(g.unassigned ?? [])];
 
+/** The members of a share group read from queue groups, which have its positions and settings. */
+const isShare = (g: KafkaGroup) => g.protocol === "share";
+
 const stillRunning = ({ members }: KafkaGroup) =>
   `This fails while the group has ${plural(members.length, "member")}. Stop its consumers first.`;
 
@@ -39,7 +43,9 @@ function Running({ group }: { group: KafkaGroup }) {
 
 function ResetOffsets({ path, group }: Props) {
   const name = escapeControls(group.name);
-  const logs = [...new Set(group.offsets.map((o) => o.topic))];
+  const logs = group.resettable ?? [];
+  // A reset of all topics needs the same grants as a deletion.
+  const topics = logs.length > 1 && group.deletable ? [allTopics, ...logs] : logs;
   const review = async (fields: Fields): Promise<Review> => {
     const to = positionOf(fields);
     const log = fields("log") === allTopics ? undefined : fields("log");
@@ -81,7 +87,7 @@ function ResetOffsets({ path, group }: Props) {
   return (
     <Action label="Reset offsets" confirm="Review" run={review}>
       <Running group={group} />
-      <Field label="Topic" name="log" options={logs.length === 1 ? logs : [allTopics, ...logs]} />
+      <Field label="Topic" name="log" options={topics} />
       <PositionFields label="Move to" kinds={["earliest", "latest", "time", "offset"]} />
     </Action>
   );
@@ -98,10 +104,16 @@ function DeleteKafkaGroup({ path, group }: Props) {
     <Action label="Delete group" tone="danger" run={run}>
       <p>This deletes {name}. The records stay.</p>
       <Running group={group} />
-      <Warning>
-        Its committed offsets in {plural(group.offsets.length, "partition")} are lost, so its
-        consumers will start where their auto.offset.reset says. This cannot be undone.
-      </Warning>
+      {isShare(group) ? (
+        <Warning>
+          This fails until you have deleted {group.queue_group} in each of its topics.
+        </Warning>
+      ) : (
+        <Warning>
+          Its committed offsets in {plural(group.offsets.length, "partition")} are lost, so its
+          consumers will start where their auto.offset.reset says. This cannot be undone.
+        </Warning>
+      )}
     </Action>
   );
 }
@@ -131,10 +143,74 @@ function TopicHistory({ topics }: { topics: Consumer[] }) {
   );
 }
 
-function Details({ group, namespace }: { group: KafkaGroup; namespace: string }) {
+const clip = (text?: string) => (
+  <div class="clip key">
+    <Data text={text} />
+  </div>
+);
+
+function Members({ group }: { group: KafkaGroup }) {
   const members = useSlices({ data: { items: group.members } });
-  const histories = useHistories({ prefix: `${namespace}/`, kind: "kafka", name: group.name });
-  const topics = histories.data?.items ?? [];
+  const owns = !isShare(group); // any member of a share group reads any partition
+  const assigned = (member: string) => group.offsets.filter((o) => o.member === member);
+  return (
+    <Card title="Members">
+      <Table
+        listing={members}
+        id={(m) => m.id}
+        empty={
+          group.members_hidden ? (
+            <Empty title="Your key cannot see the members">
+              That needs a grant on each of the group's topics. The other topics are left out too.
+            </Empty>
+          ) : (
+            <Empty title="No consumer is connected">The group keeps its position.</Empty>
+          )
+        }
+        columns={[
+          {
+            title: "Member",
+            kind: "fill",
+            cell: (m) => (
+              <div class="clip">
+                <Data text={m.instance_id ?? m.id} />
+              </div>
+            ),
+          },
+          { title: "Client", folds: true, cell: (m) => clip(m.client_id) },
+          { title: "Host", minor: true, cell: (m) => clip(m.host) },
+          owns && {
+            title: "Partitions",
+            kind: "number",
+            cell: (m) => count(assigned(m.id).length),
+          },
+          owns && {
+            title: "Lag",
+            kind: "number",
+            cell: (m) =>
+              atLeast(
+                sum(assigned(m.id), (o) => o.lag ?? 0),
+                assigned(m.id).some((o) => o.uncommitted),
+              ),
+          },
+        ]}
+      />
+    </Card>
+  );
+}
+
+function Details({ group, namespace }: { group: KafkaGroup; namespace: string }) {
+  const share = isShare(group);
+  const consumer = share
+    ? { kind: "group", name: group.queue_group }
+    : { kind: "kafka", name: group.name };
+  const histories = useHistories({ prefix: `${namespace}/`, ...consumer });
+  // Other queues may have a group of the same name.
+  const topics = (histories.data?.items ?? []).filter((c) =>
+    group.offsets.some((o) => c.log === `${namespace}/${o.log}`),
+  );
+  const addressOf = ({ log }: KafkaOffset) =>
+    withQuery(`#/logs/${namespace}/${log}${share ? "/groups" : ""}`, { group: group.queue_group });
   const isStuck = (o: KafkaOffset) =>
     topics.some((c) => c.log === `${namespace}/${o.log}` && c.stuck?.shards?.includes(o.shard));
   const partitions = partitionsOf(group).sort(
@@ -144,57 +220,28 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
       a.shard - b.shard,
   );
   const offsets = useSlices({ data: { items: partitions } });
-  const assigned = (member: string) => group.offsets.filter((o) => o.member === member);
-  const clip = (text?: string) => (
-    <div class="clip key">
-      <Data text={text} />
-    </div>
-  );
   return (
     <>
       <StuckNotice consumers={topics} nameOf={(c) => `Topic ${topicOf(c)}`} />
       <div class="stats">
         <Stat label="Lag" value={lagOf(group)} />
-        <Stat label="Members" value={count(group.members.length)} />
+        <Stat label="Members" value={group.members_hidden ? absent : count(group.members.length)} />
         <Stat label="Partitions" value={count(partitions.length)} />
-        <Stat label="Generation" value={count(group.generation)} />
+        {share ? (
+          <Stat label="Topics" value={count(new Set(partitions.map((o) => o.log)).size)} />
+        ) : (
+          <Stat label="Generation" value={count(group.generation)} />
+        )}
       </div>
       {group.uncommitted ? <Warning>{uncommittedNote(group.uncommitted)}</Warning> : null}
+      {share && (
+        <p class="muted">
+          Its jobs, dead letters and settings are those of the group {group.queue_group} in each
+          topic. Follow a topic's link to see or move that group.
+        </p>
+      )}
       <TopicHistory topics={topics} />
-      <Card title="Members">
-        <Table
-          listing={members}
-          id={(m) => m.id}
-          empty={
-            <Empty title="No consumer is connected">
-              The group keeps its offsets, which you can now reset.
-            </Empty>
-          }
-          columns={[
-            {
-              title: "Member",
-              kind: "fill",
-              cell: (m) => (
-                <div class="clip">
-                  <Data text={m.instance_id ?? m.id} />
-                </div>
-              ),
-            },
-            { title: "Client", minor: true, cell: (m) => clip(m.client_id) },
-            { title: "Host", minor: true, cell: (m) => clip(m.host) },
-            { title: "Partitions", kind: "number", cell: (m) => count(assigned(m.id).length) },
-            {
-              title: "Lag",
-              kind: "number",
-              cell: (m) =>
-                atLeast(
-                  sum(assigned(m.id), (o) => o.lag ?? 0),
-                  assigned(m.id).some((o) => o.uncommitted),
-                ),
-            },
-          ]}
-        />
-      </Card>
+      <Members group={group} />
       <Card title="Offsets">
         <Table
           listing={offsets}
@@ -206,7 +253,7 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
               kind: "fill",
               cell: (o) => (
                 <div class="line">
-                  <a class="clip" title={o.topic} href={`#/logs/${namespace}/${o.log}`}>
+                  <a class="clip" title={o.topic} href={addressOf(o)}>
                     {o.topic}
                   </a>
                   {isStuck(o) && <Badge state="stuck" />}
@@ -214,15 +261,24 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
               ),
             },
             { title: "Partition", kind: "number", cell: (o) => o.shard },
-            { title: "Member", minor: true, cell: (o) => (o.member ? clip(o.member) : absent) },
-            { title: "Committed", kind: "number", minor: true, cell: (o) => count(o.offset) },
+            !share && {
+              title: "Member",
+              minor: true,
+              cell: (o) => (o.member ? clip(o.member) : absent),
+            },
+            {
+              title: share ? "First unsettled" : "Committed",
+              kind: "number",
+              minor: true,
+              cell: (o) => count(o.offset),
+            },
             { title: "End", kind: "number", minor: true, cell: (o) => count(o.latest) },
             {
               title: "Lag",
               kind: "number",
               cell: (o) => (o.uncommitted ? `≤ ${count(o.uncommitted)}` : count(o.lag)),
             },
-            {
+            !share && {
               title: "Updated",
               kind: "number",
               minor: true,
@@ -240,19 +296,26 @@ export function KafkaGroupPage({ tenant, namespace }: { tenant: string; namespac
   const name = useParams()("group");
   const path = `${namespacePath(tenant, namespace)}/kafka-groups/${encodeURIComponent(name)}`;
   const query = useQuery<KafkaGroup>(name ? path : undefined);
-  const group = query.data;
+  const notFound = hasStatus(query.error, 404);
+  const group = notFound ? undefined : query.data;
   return (
     <>
       <PageHeader
         title={escapeControls(name) || "Kafka group"}
         parent="consumers"
         badge={group && <Badge state={query.error ? "unknown" : group.state} />}
-        subtitle={`Kafka group in ${tenant}/${namespace}`}
+        subtitle={`${group && isShare(group) ? "Share" : "Kafka"} group in ${tenant}/${namespace}`}
       >
-        {group && <ResetOffsets path={path} group={group} />}
-        {group && <DeleteKafkaGroup path={path} group={group} />}
+        {group?.resettable && <ResetOffsets path={path} group={group} />}
+        {group?.deletable && <DeleteKafkaGroup path={path} group={group} />}
       </PageHeader>
-      {name ? <Progress query={query} /> : <Empty title="The address names no group" />}
+      {!name && <Empty title="The address names no group" />}
+      {name && !notFound && <Progress query={query} />}
+      {notFound && (
+        <Empty title="Group not found">
+          It does not exist, or your key has no grant on any of its topics.
+        </Empty>
+      )}
       {group && <Details group={group} namespace={`${tenant}/${namespace}`} />}
     </>
   );

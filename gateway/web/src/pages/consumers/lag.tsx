@@ -11,7 +11,7 @@ import { Card } from "../../ui/layout";
 import { Table } from "../../ui/table";
 import { StuckMark } from "./stuck";
 
-export const kafkaGroupAddress = (c: Consumer) =>
+export const kafkaGroupAddress = (c: Pick<Consumer, "log" | "name">) =>
   withQuery(`#/consumers/kafka/${c.log.slice(0, c.log.lastIndexOf("/"))}`, { group: c.name });
 
 export const uncommittedNote = (records: number) =>
@@ -22,6 +22,16 @@ export function Lag({ consumer: c }: { consumer: Consumer }) {
   if (c.lag_is_lower_bound && c.state === "current")
     return <span title={uncommittedNote(c.uncommitted ?? 0)}>≥ {count(c.lag)}</span>;
   return <Figure of={c} value={c.lag} upperBound={c.lag_is_upper_bound} format={count} />;
+}
+
+/** Marks the records that were deleted before a consumer had read them. Its lag leaves them out. */
+export function Lost({ records }: { records?: number }) {
+  if (!records) return null;
+  return (
+    <span class="chip bad" title="Deleted by retention or a trim before they were read">
+      {count(records)} lost
+    </span>
+  );
 }
 
 /** The part of a group's lag that no worker could take now. */

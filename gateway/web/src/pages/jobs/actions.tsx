@@ -2,8 +2,8 @@
 
 import type { ComponentChildren } from "preact";
 import { get, logPath, send, withQuery } from "../../api/client";
-import { ApiError, hasStatus } from "../../api/http";
-import { batchesOf, listIds } from "../../api/jobs";
+import { hasStatus } from "../../api/http";
+import { listIds } from "../../api/jobs";
 import type { Affected, Job, Log } from "../../api/types";
 import { count, listSome, plural } from "../../text/format";
 import { Data } from "../../ui/content";
@@ -19,7 +19,7 @@ export interface Scope {
 
 /** Runs a delayed job now, or cancels a waiting one. */
 export function WaitingActions({ scope: { log, group }, job }: { scope: Scope; job: Job }) {
-  const change = (verb: string, done: string, delay?: string) => async () => {
+  const request = (verb: string, done: string, delay?: string) => async () => {
     const path = `${logPath(log, "queues")}/messages/${job.id}/${verb}`;
     try {
       await send("POST", withQuery(path, { group, delay }));
@@ -44,12 +44,12 @@ export function WaitingActions({ scope: { log, group }, job }: { scope: Scope; j
   return (
     <>
       {job.due && (
-        <Action label="Run now" run={change("reschedule", "is due now", "0s")}>
+        <Action label="Run now" run={request("reschedule", "is due now", "0s")}>
           {subject}
           <p>It becomes ready, and a worker gets it in its turn.</p>
         </Action>
       )}
-      <Action label="Cancel job" tone="danger" run={change("cancel", "cancelled")}>
+      <Action label="Cancel job" tone="danger" run={request("cancel", "cancelled")}>
         {subject}
         <Warning>It will never be delivered to this group. This cannot be undone.</Warning>
       </Action>
@@ -66,7 +66,7 @@ type Settlement = (typeof settlements)[number];
 const irreversible = "This cannot be undone.";
 
 /** Returns how many dead letters it has changed. */
-async function settleBatch({ log, group }: Scope, { verb }: Settlement, ids: string[]) {
+async function change({ log, group }: Scope, { verb }: Settlement, ids: string[]) {
   const path = `${groupPath(log, group)}/dead-letters/${verb.toLowerCase()}`;
   try {
     return (await send<Affected>("POST", path, { ids })).count;
@@ -78,22 +78,11 @@ async function settleBatch({ log, group }: Scope, { verb }: Settlement, ids: str
   }
 }
 
-/**
- * Sends ids and never "all", so that a dead letter which arrives after the question stays. Each
- * batch is a request, because a shard that has none of its ids fails a request, and its count is lost.
- */
+/** Sends ids and never "all", so that a dead letter which arrives after the question stays. */
 async function settle(scope: Scope, settlement: Settlement, ids: string[]) {
-  const { done } = settlement;
-  let changed = 0;
-  try {
-    for (const batch of batchesOf(ids)) changed += await settleBatch(scope, settlement, batch);
-  } catch (error) {
-    if (changed === 0 || !(error instanceof ApiError)) throw error;
-    const detail = `${plural(changed, "dead letter")} ${done}, and then: ${error.problem.detail}`;
-    throw new ApiError({ ...error.problem, detail });
-  }
+  const changed = await change(scope, settlement, ids);
   const rest = changed < ids.length ? `; ${count(ids.length - changed)} had already left` : "";
-  return `${plural(changed, "dead letter")} ${done}${rest}`;
+  return `${plural(changed, "dead letter")} ${settlement.done}${rest}`;
 }
 
 const describe = ({ group }: Scope, { effect }: Settlement, ids: string[]) =>

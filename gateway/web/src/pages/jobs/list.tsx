@@ -32,7 +32,7 @@ const [prefixMatch, exactMatch] = ["Prefix or pattern", "Whole key"];
 function filterOf({ log, group }: Scope, state: JobState, param: Fields) {
   const key = param("key");
   const exact = param("match") === exactMatch;
-  const error = state === "in_flight" ? "" : param("error"); // a job in flight has none
+  const error = state === "in_flight" ? "" : param("error").trim(); // a job in flight has none
   const keys = exact ? { key } : keyFilter(key);
   let keyLabel = "pattern" in keys ? "Key matches" : "Key starts with";
   if (exact) keyLabel = "Key is";

@@ -2,13 +2,15 @@
 
 import { get, send } from "../../api/client";
 import { hasStatus } from "../../api/http";
-import type { Log, Settings } from "../../api/types";
+import type { Group, Log, Page, Settings } from "../../api/types";
 import { bytes, plural } from "../../text/format";
+import { lossesOfGroups, lossOfGrowth } from "../../text/growth";
 import { exactBytes, parseBytes, parseCount, seconds } from "../../text/units";
 import type { Guard } from "../../ui/conflict";
 import { Action, type Review } from "../../ui/dialog";
 import { Field, type Fields } from "../../ui/form";
 import { Facts } from "../../ui/layout";
+import { groupsPath } from "../consumers/actions";
 
 interface Setting {
   name: keyof Settings;
@@ -153,14 +155,10 @@ function tiering(log: Log, d: Settings): Setting[] {
   ];
 }
 
-/** Only a stream on disk that keeps all records can get more shards. */
-function shards(log: Log, d: Settings): Setting[] {
-  if (log.preset !== "stream" || d.keep !== "all" || d.storage !== "disk") return [];
-  const risk = () =>
-    "Keys move to other shards, so their order does not hold across the change. " +
-    "Conditions, counters and watches stop working. " +
-    "Shards cannot be removed.";
-  const hint = "Can only rise";
+/** Only a stream or a queue on disk can get more shards, and not if it keeps the newest of each key. */
+function shards(d: Settings): Setting[] {
+  if (d.keep === "newest" || d.storage !== "disk") return [];
+  const [hint, risk] = ["Can only rise", () => lossOfGrowth];
   return [
     { name: "shards", label: "Shards", initial: String(d.shards), hint, parse: parseCount, risk },
   ];
@@ -221,7 +219,7 @@ const settingsOf = (log: Log, d: Settings) => [
   ...retention(d),
   ...unmatched(d),
   ...durability(d),
-  ...shards(log, d),
+  ...shards(d),
   ...tiering(log, d),
 ];
 
@@ -258,6 +256,8 @@ export function EditSettings({
     ]);
     // The review's warning is the consent.
     const body = "shards" in patch ? { ...patch, move_keys: true } : patch;
+    const growsQueue = "shards" in patch && (log.preset === "queue" || latest.keep === "unsettled");
+    const groups = growsQueue ? (await get<Page<Group>>(groupsPath(log))).items : [];
     const run = async () => {
       await send("PATCH", path, body, `"${latest.version}"`).catch((error) => {
         throw hasStatus(error, 412)
@@ -270,7 +270,10 @@ export function EditSettings({
       summary: (
         <Facts facts={{ ...Object.fromEntries(facts), "Stored now": bytes(log.usage?.bytes) }} />
       ),
-      warnings: changes.map((c) => c.risk?.(c.text) ?? false),
+      warnings: [
+        ...changes.map((c) => c.risk?.(c.text) ?? false),
+        ...lossesOfGroups(groups, Number(patch.shards)),
+      ],
       confirm: "Save",
       run,
     };

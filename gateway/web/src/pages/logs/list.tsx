@@ -11,6 +11,7 @@ import { Figure } from "../../ui/figure";
 import { Search } from "../../ui/form";
 import { Card, PageHeader } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
+import { ConditionMarks } from "./conditions";
 import { CreateLog } from "./create";
 
 const descriptions = {
@@ -68,7 +69,16 @@ function columnsOf(preset?: Preset): (Column<Log> | false)[] {
   return [
     { title: "Name", kind: "fill", sort: "name", cell: (l) => <LogLink log={l} /> },
     !preset && { title: "Kind", minor: true, cell: (l) => l.preset },
-    { title: "State", folds: true, cell: (l) => <Badge state={l.state} /> },
+    {
+      title: "State",
+      folds: true,
+      cell: (l) => (
+        <div class="line">
+          <Badge state={l.state} />
+          <ConditionMarks usage={l.usage} />
+        </div>
+      ),
+    },
     { title: "Shards", kind: "number", minor: true, cell: (l) => l.shards },
     preset !== undefined && {
       title: "Replicas",

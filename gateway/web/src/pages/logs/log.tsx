@@ -20,6 +20,7 @@ import { Schedules } from "../queues/schedules";
 import { Activity } from "../streams/activity";
 import { Publish } from "../streams/publish";
 import { Browse, LiveTail } from "../streams/records";
+import { Conditions } from "./conditions";
 import { LogHistory } from "./history";
 import { SettingsTab } from "./settings";
 import { UsageStrip } from "./usage";
@@ -97,6 +98,7 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
           ? may(log, "write", "publish") && <PutKey log={log} />
           : may(log, "publish") && <Publish log={log} />}
       </PageHeader>
+      <Conditions usage={log.usage} />
       <StuckNotice consumers={stuck} />
       {log.usage && (
         <UsageStrip

@@ -18,6 +18,8 @@ const sizeLimit = (size?: number) => (size ? bytes(size) : "unlimited");
 const describe = (d: Settings) => ({
   "Stored as": d.kafka_name && d.name,
   Shards: d.first_shards ? `${d.shards} (created with ${d.first_shards})` : String(d.shards),
+  "More shards":
+    d.keep === "newest" ? "only by a copy: see More shards in the guide to caches" : undefined,
   Partitioner: d.partitioner ?? "xxh64",
   Storage: d.storage,
   Acknowledgement: `${d.ack} (at least ${d.min_ack})`,

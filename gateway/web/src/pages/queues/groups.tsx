@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { withQuery } from "../../api/client";
-import type { Consumer, Group, Log, Page } from "../../api/types";
+import { may, namespacePath, withQuery } from "../../api/client";
+import type { Consumer, Group, KafkaGroup, Log, Page } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { realName } from "../../hooks/names";
 import { type Query, usePages, useQuery, useSlices } from "../../hooks/query";
@@ -26,7 +26,7 @@ import {
 } from "../consumers/actions";
 import { FilterFacts } from "../consumers/filter";
 import { ConsumerHistory } from "../consumers/history";
-import { KafkaGroups } from "../consumers/lag";
+import { KafkaGroups, kafkaGroupAddress, Lost } from "../consumers/lag";
 import { CreateGroup, EditGroup } from "../consumers/settings";
 import { useStuck } from "../consumers/stuck";
 import { ThrottleCard } from "../consumers/throttle";
@@ -92,6 +92,19 @@ function LivePlots({ group }: { group: Group }) {
   );
 }
 
+/** Links to the Kafka share group that reads through a group, if there is one. */
+function ShareGroupLink({ log, name }: { log: Log; name: string }) {
+  const [tenant = "", namespace = "", stored] = log.log.split("/");
+  const path = withQuery(`${namespacePath(tenant, namespace)}/kafka-groups`, { log: stored });
+  const groups = useQuery<Page<KafkaGroup>>(
+    may(log, "subscribe", "manage") && !log.patterns ? path : undefined,
+    60_000,
+  );
+  const share = groups.data?.items.find((g) => g.queue_group === name);
+  if (!share) return null;
+  return <a href={kafkaGroupAddress({ log: log.log, name: share.name })}>Kafka share group</a>;
+}
+
 function Consumers({ log, name }: { log: Log; name: string }) {
   const { data, error } = useQuery<Group>(groupPath(log, name), 4000);
   const consumers = useSlices({
@@ -99,7 +112,7 @@ function Consumers({ log, name }: { log: Log; name: string }) {
     data: data && { items: (data.consumers ?? []).map((c, index) => ({ ...c, index })) },
   });
   return (
-    <Card title="Consumers">
+    <Card title="Consumers" tools={<ShareGroupLink log={log} name={name} />}>
       <Table
         listing={consumers}
         id={(c) => c.index}
@@ -110,7 +123,7 @@ function Consumers({ log, name }: { log: Log; name: string }) {
           />
         }
         columns={[
-          { title: "Name", cell: (c) => <Data text={c.name} /> },
+          { title: "Name", kind: "prose", cell: (c) => <Data text={c.name} /> },
           { title: "State", cell: (c) => <Badge state={c.room ? "active" : "busy"} /> },
           { title: "In flight", kind: "number", cell: (c) => count(c.in_flight) },
         ]}
@@ -163,6 +176,7 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
                     {g.name}
                   </strong>{" "}
                   {stuck(g.name) && <Badge state="stuck" />}
+                  <Lost records={g.totals.lost} />
                   {g.paused && <Badge state="paused" />}
                   {g.throttled && <Badge state="throttled" />}
                   {hasParts(g.settings.filter) && <Badge state="filtered" />}

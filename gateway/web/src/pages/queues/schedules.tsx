@@ -4,12 +4,13 @@ import { create, get, logPath, may, send } from "../../api/client";
 import type { Log, Schedule, ScheduleSummary } from "../../api/types";
 import { realName } from "../../hooks/names";
 import { usePages } from "../../hooks/query";
+import { Store, useStore } from "../../hooks/store";
 import { withEncoding } from "../../text/bytes";
-import { count } from "../../text/format";
+import { capitalize, count } from "../../text/format";
 import type { Guard } from "../../ui/conflict";
 import { Data, ValueFields } from "../../ui/content";
 import { Action } from "../../ui/dialog";
-import { Ago, Badge, Empty } from "../../ui/feedback";
+import { Ago, Badge, Empty, Warning } from "../../ui/feedback";
 import { Field, type Fields, NameField } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
@@ -25,11 +26,14 @@ export const tickColumns: Column<Summary>[] = [
     title: "Next",
     cell: (s) => (s.paused ? <Badge state="paused" /> : <Ago time={s.next} />),
   },
-  { title: "Last", minor: true, cell: (s) => <Ago time={s.last} /> },
+  { title: "Last tick", minor: true, cell: (s) => <Ago time={s.last} /> },
   { title: "Ticks", kind: "number", minor: true, cell: (s) => count(s.ticks) },
 ];
 
 const schedulesPath = (log: Log) => `${logPath(log, "queues")}/schedules`;
+
+/** The latest run of each schedule from this page, by its path. Brokers record only the ticks. */
+const runs = new Store<Record<string, { id: string; time: string }>>({});
 
 function Settings({ of }: { of?: Schedule }) {
   return (
@@ -118,9 +122,15 @@ function Actions({ log, schedule }: { log: Log; schedule: Schedule }) {
     await send("PATCH", path, patch);
     return `Schedule ${name} changed`;
   };
+  const run = async () => {
+    const { id } = await send<{ id: string }>("POST", `${path}/run`);
+    runs.set({ ...runs.value, [path]: { id, time: new Date().toISOString() } });
+    return `Schedule ${name} has pushed its message ${id}`;
+  };
   const runNow = (
-    <Action label="Run now" run={request("POST", "/run", "has pushed its message")}>
+    <Action label="Run now" run={run}>
       <p>The message of {name} will be pushed now, in addition to its ticks.</p>
+      {schedule.warning && <Warning>{capitalize(schedule.warning)}.</Warning>}
     </Action>
   );
   if (!mayChange(log)) return runNow;
@@ -149,7 +159,8 @@ function Actions({ log, schedule }: { log: Log; schedule: Schedule }) {
   );
 }
 
-function Timetable({ schedule: s }: { schedule: Schedule }) {
+function Timetable({ log, schedule: s }: { log: Log; schedule: Schedule }) {
+  const run = useStore(runs)[`${schedulesPath(log)}/${s.name}`];
   const value = s.withheld ? (
     "Your key may not read the value"
   ) : (
@@ -161,6 +172,12 @@ function Timetable({ schedule: s }: { schedule: Schedule }) {
         <Data text={timetableText(s)} />
       </div>
       <small class="clip">{s.problem ? `Waiting: ${s.problem}` : value}</small>
+      {s.warning && <small class="wraps">Warning: {s.warning}</small>}
+      {run && (
+        <small class="wraps">
+          You ran it <Ago time={run.time} />: message {run.id}
+        </small>
+      )}
     </>
   );
 }
@@ -182,8 +199,15 @@ export function Schedules({ log }: { log: Log }) {
           </Empty>
         }
         columns={[
-          { title: "Name", cell: (s) => s.name },
-          { title: "When", kind: "fill", cell: (s) => <Timetable schedule={s} /> },
+          {
+            title: "Name",
+            cell: (s) => (
+              <div class="clip key" title={s.name}>
+                {s.name}
+              </div>
+            ),
+          },
+          { title: "When", kind: "fill", cell: (s) => <Timetable log={log} schedule={s} /> },
           ...tickColumns,
           mayRun && {
             title: "Actions",

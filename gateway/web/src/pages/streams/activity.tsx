@@ -16,6 +16,7 @@ import { Plot } from "../../ui/plot";
 import { Table } from "../../ui/table";
 import { DeleteSubscription } from "../consumers/actions";
 import { ConsumerHistory } from "../consumers/history";
+import { Lost } from "../consumers/lag";
 import { useStuck } from "../consumers/stuck";
 import { useLogHistory } from "../logs/history";
 import { cursorPrefix } from "../processors/processors";
@@ -101,7 +102,16 @@ function Subscriptions({ log }: { log: Log }) {
                 </strong>
               ),
             },
-            { title: "State", cell: (c) => <Badge state={stateOf(c)} /> },
+            {
+              title: "State",
+              folds: true,
+              cell: (c) => (
+                <div class="line">
+                  <Badge state={stateOf(c)} />
+                  <Lost records={c.lost} />
+                </div>
+              ),
+            },
             { title: "Shard", kind: "number", cell: (c) => c.shard },
             { title: "Offset", kind: "number", minor: true, cell: (c) => count(c.offset) },
             { title: "Lag", kind: "number", cell: (c) => count(c.lag) },

@@ -2,15 +2,16 @@
 
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { logPath, type Params, withQuery } from "../../api/client";
-import type { Log, StoredRecord } from "../../api/types";
+import { hasStatus } from "../../api/http";
+import type { Log, SearchPage, StoredRecord } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { realName } from "../../hooks/names";
-import { reloadAll } from "../../hooks/query";
+import { reloadAll, useQuery } from "../../hooks/query";
 import { useSearch } from "../../hooks/search";
 import { count, listSome, plural, timestamp } from "../../text/format";
 import { parseEndOfTime, parseTime } from "../../text/units";
 import { contentColumns } from "../../ui/content";
-import { Badge, Empty, Warning } from "../../ui/feedback";
+import { Alert, Badge, Empty, Warning } from "../../ui/feedback";
 import { Field, fieldsOf, Search } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
@@ -49,13 +50,35 @@ function readPath(log: Log, route: string, filter: string, params: Params) {
   return withQuery(`${logPath(log, "streams")}/${route}`, { ...keys, ...params });
 }
 
+function MissingShards({ shards }: { shards: number[] }) {
+  return (
+    <Warning>
+      Records may be missing, because some shards are unavailable:{" "}
+      {listSome(shards.map((id) => `shard ${id}`))}.
+    </Warning>
+  );
+}
+
 export function LiveTail({ log }: { log: Log }) {
   const filter = useParams()("filter");
+  // A tail waits silently for a shard. This search reads no records, and names those that do not respond.
+  const probe = useQuery<SearchPage>(
+    readPath(log, "search", "", { order: "oldest", from: "latest", limit: 1, partial: true }),
+    5000,
+  );
+  const missing = probe.data?.missing;
+  // Earlier records are found from the offsets of all shards.
+  const start = missing
+    ? { shard: [...Array(log.shards).keys()].filter((id) => !missing.includes(id)).map(String) }
+    : { last: Math.ceil(50 / log.shards) };
+  let warning = missing && <MissingShards shards={missing} />;
+  if (hasStatus(probe.error, 503)) warning = <Alert error={probe.error} />;
   return (
     <Tail
       title="Newest records"
       columns={columns()}
-      path={readPath(log, "records", filter, { last: Math.ceil(50 / log.shards), skip_lost: true })}
+      path={readPath(log, "records", filter, { ...start, skip_lost: true })}
+      warning={warning}
       order={(a, b) => Date.parse(b.append_time) - Date.parse(a.append_time)}
       filter={<Search label="Key prefix or pattern" />}
       empty={
@@ -88,7 +111,7 @@ export function Browse({ log }: { log: Log }) {
     from: param("from"),
     shard: param("shard"),
     filter: param("filter"),
-    text: param("text"),
+    text: param("text").trim(),
   };
   const { from, shard, filter, text } = query;
   const order = oldest ? "oldest" : "newest";
@@ -165,12 +188,7 @@ export function Browse({ log }: { log: Log }) {
           miss field names and numbers.
         </p>
       )}
-      {data?.missing && (
-        <Warning>
-          Records may be missing, because some shards are unavailable:{" "}
-          {listSome(data.missing.map((id) => `shard ${id}`))}.
-        </Warning>
-      )}
+      {data?.missing && <MissingShards shards={data.missing} />}
       <Table
         listing={found}
         columns={columns(text)}

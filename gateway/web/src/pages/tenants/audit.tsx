@@ -82,6 +82,7 @@ const columns: Column<AuditEntry>[] = [
   },
   {
     title: "Result",
+    folds: true,
     cell: (e) => (
       <span class={e.result === "ok" ? "chip" : "chip bad"}>{escapeControls(e.result)}</span>
     ),
@@ -122,6 +123,10 @@ function AuditEntries({ caller }: { caller: Caller }) {
         <Field label="Log" name="log" placeholder="orders" />
         <Field label="After ID" name="after" pattern="[0-9]+" />
       </QueryForm>
+      <p class="query-note muted">
+        Ordinary writes are not recorded. That includes the keys that applications and margay del
+        delete, even with --all. A deletion in the console is recorded, without the key.
+      </p>
       <Alert error={since.error} />
       {!since.error && (
         <Table

@@ -10,6 +10,7 @@ import { Chips, Resources } from "./resources";
 const access: Column<Resource> = {
   title: "Access",
   kind: "prose",
+  folds: true,
   cell: ({ roles = [], grants = [] }) => (
     <Chips texts={[...roles.map((role) => `role ${role}`), ...grants.map(formatGrant)]} />
   ),
@@ -51,7 +52,7 @@ export function ApiKeys({ parent, ownKey }: { parent: string; ownKey?: string })
         },
         {
           title: "Expires",
-          minor: true,
+          folds: "titled",
           cell: (k) => <Ago time={k.expires_at} otherwise="never" />,
         },
       ]}

@@ -104,9 +104,11 @@ export function Resources({
             title: "Name",
             cell: (r) =>
               kind === "tenant" ? (
-                <a href={`#/tenants/${r.name}`}>{r.name}</a>
+                <a class="wraps" href={`#/tenants/${r.name}`}>
+                  {r.name}
+                </a>
               ) : (
-                <strong>{r.name}</strong>
+                <strong class="wraps">{r.name}</strong>
               ),
           },
           ...columns,
