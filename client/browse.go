@@ -185,7 +185,7 @@ func (q *Queue) shardsToFind(ctx context.Context, f *findConfig) (*route, []uint
 		return nil, nil, err
 	}
 	// A shard key, a Kafka producer or added shards can put even a single key in any shard.
-	shards, err := q.c.readable(ctx, r.info.Log, firstShards(len(r.lanes)), served)
+	shards, err := q.c.readable(ctx, r.info.Log, firstShards(r.shardCount()), served)
 	return r, shards, err
 }
 

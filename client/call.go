@@ -179,13 +179,13 @@ func noOutcome(err *Error) bool {
 	return err.Code == code.NotFound && err.Details.Set.Has(code.DetailIndex)
 }
 
-// publish is [Publisher.Publish], and repeats a call that an added shard may have refused only because it
-// has yet to get its groups.
+// publish is [Publisher.Publish], and repeats a call that a stream's added shard may have refused only because
+// it has yet to get its groups.
 func (q *Queue) publish(ctx context.Context, rec Record) (Ack, error) {
 	const attempts, pause = 5, 200 * time.Millisecond
 	for attempt := 1; ; attempt++ {
 		ack, err := q.pub.Publish(ctx, rec)
-		if err == nil || attempt == attempts || !q.mayLackGroups(&rec, AsError(err)) {
+		if err == nil || attempt == attempts || !q.mayAwaitGroups(&rec, AsError(err)) {
 			return ack, err
 		}
 		// A caller may lack the grant for this. A running worker then does it.
@@ -198,10 +198,10 @@ func (q *Queue) publish(ctx context.Context, rec Record) (Ack, error) {
 	}
 }
 
-func (q *Queue) mayLackGroups(rec *Record, err *Error) bool {
+func (q *Queue) mayAwaitGroups(rec *Record, err *Error) bool {
 	r := q.pub.route.Load()
 	noGroup := rec.options.isCall() && err.Code == code.NotFound && err.Details.Set.Has(code.DetailIndex)
-	return noGroup && r != nil && r.info.FirstShards != 0
+	return noGroup && r != nil && r.info.FirstShards != 0 && extendsGroups(r.info)
 }
 
 // Reply waits until ctx ends for the outcome of a call, and returns it like [Queue.Call]. The ticket is

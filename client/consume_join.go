@@ -56,8 +56,9 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 		return nil, err
 	}
 	g.log, g.onCache = r.info.Log, r.info.Keep == wire.KeepNewest
+	g.extendsGroups = extendsGroups(r.info)
 	for i := range r.info.Shards {
-		g.addShard(isAdded(r.info, uint32(i)))
+		g.addShard(mayLackGroups(r.info, uint32(i)))
 	}
 	g.together = len(g.shards)
 	g.ctx, g.cancel = context.WithCancel(q.c.ctx)
@@ -271,6 +272,9 @@ func (g *Consumer) rejoin(shards []*consumeShard) {
 		})
 		if err = g.extendGroup(g.ctx, lacking, err); err == nil {
 			return
+		}
+		if err.Code == code.NotFound && len(lacking) == len(shards) {
+			return // shard 0 lacks the group too, and only its join can tell a deletion from a loss
 		}
 	}
 	if err != nil && g.mayCreate(shards, err) {

@@ -46,7 +46,8 @@ type Consumer struct {
 	log   batch.LogID
 	cfg   consumeConfig
 
-	onCache bool // the log keeps only the newest record of each key
+	onCache       bool // the log keeps only the newest record of each key
+	extendsGroups bool // the log's added shards adopt no groups
 
 	callbacks callbacks
 
@@ -93,7 +94,7 @@ type consumeShard struct {
 	joinAt  time.Time
 	joining bool
 	wait    backoff.Backoff
-	// mayLackGroup is set for a shard that was added to the stream; see [Group.extend].
+	// mayLackGroup is set for a shard that was added to the log; see [Group.extend].
 	mayLackGroup bool
 	created      int64 // when a temporary group was created in the shard (us), or 0
 

@@ -112,14 +112,16 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 		g.q.c.cfg.logger.Info("created a group", "queue", g.q.name, "group", g.name)
 	}
 	f.GroupID = first.GroupID
-	if !first.Created && len(cmd.r.lanes) > 1 { // an earlier or concurrent call chose the settings
+	// The response may have revealed added shards.
+	shards := firstShards(cmd.r.shardCount())
+	if !first.Created && len(shards) > 1 { // an earlier or concurrent call chose the settings
 		have, err := cmd.state(0)
 		if err != nil {
 			return false, err
 		}
 		f.Settings = have.Settings
 	}
-	return first.Created, changeShards(firstShards(len(cmd.r.lanes)), func(i int) *Error {
+	return first.Created, changeShards(shards, func(i int) *Error {
 		if i == 0 {
 			return nil
 		}
@@ -221,9 +223,9 @@ func (g *Group) begin(ctx context.Context, op wire.GroupOp, shards []uint32) (*c
 		return nil, err
 	}
 	for _, s := range shards {
-		if int64(s) >= int64(len(r.lanes)) {
+		if err := g.q.checkShard(ctx, r, s); err != nil {
 			cancel()
-			return nil, code.New(code.NotFound, "queue %s has no shard %d", g.q.name, s)
+			return nil, err
 		}
 	}
 	return &command{g: g, r: r, ctx: ctx, cancel: cancel, key: commandKey(ctx)}, nil
@@ -253,26 +255,37 @@ func (g *Group) runOnShards(ctx context.Context, f *wire.GroupCommand, shards ..
 		return 0, err
 	}
 	defer c.cancel()
-	all := len(shards) == 0
-	if all {
-		shards = firstShards(len(c.r.lanes))
+	if len(shards) > 0 {
+		result, err := c.runOn(f, shards)
+		return result.Count, err
 	}
-	counts := make([]uint64, len(shards))
-	err = changeShards(shards, func(i int) *Error {
-		own := *f
-		if f.Rate > 0 {
-			own.Rate = max(f.Rate/uint32(len(shards)), 1)
-		}
-		done, err := c.ask(shards[i], &own)
-		if err == nil {
-			counts[i] = done.Count
-		}
-		return err
-	})
-	if err != nil && all && g.q.pub.recreated(ctx, c.r, err) {
+	n, err := c.runOnAll(f)
+	if err != nil && g.q.pub.recreated(ctx, c.r, err) {
 		return g.runOnShards(ctx, f)
 	}
-	return sum(counts), err
+	return n, err
+}
+
+// runOn runs the command on some shards. The result has the sum of their counts, and the group's id in the first.
+func (c *command) runOn(f *wire.GroupCommand, shards []uint32) (result wire.GroupDone, _ *Error) {
+	counts := make([]uint64, len(shards))
+	err := changeShards(shards, func(i int) *Error {
+		own := *f
+		if f.Rate > 0 {
+			own.Rate = max(f.Rate/uint32(c.r.shardCount()), 1)
+		}
+		done, err := c.ask(shards[i], &own)
+		if err != nil {
+			return err
+		}
+		counts[i] = done.Count
+		if i == 0 {
+			result.GroupID = done.GroupID
+		}
+		return nil
+	})
+	result.Count = sum(counts)
+	return result, err
 }
 
 func sum(counts []uint64) (n uint64) {

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"slices"
@@ -15,6 +16,69 @@ import (
 
 // A shard that is added to a stream has no groups. A group that exists in shard 0 counts as existing
 // there too, at the earliest offset. The first consumer, command or query that misses it creates it.
+//
+// A queue's added shard instead adopts the groups of shard 0 before it serves any request. Shard 0 reports the
+// number of shards after each command has committed. Any shard beyond that number will adopt the command's
+// result, and the client sends the command to all others. A group that an open shard lacks was therefore deleted
+// there, or its creation is unfinished. A query or a command must not bring it back (Q24).
+
+// extendsGroups reports whether clients create a log's groups in the shards that are added to it.
+func extendsGroups(info *wire.LogInfo) bool { return info.Keep != wire.KeepUnsettled }
+
+// mayLackGroups reports whether a shard lacks the log's groups until a client extends them.
+func mayLackGroups(info *wire.LogInfo, shard uint32) bool {
+	return extendsGroups(info) && isAdded(info, shard)
+}
+
+// shardCount returns the log's number of shards. It exceeds that of the lanes if a broker has reported more.
+func (r *route) shardCount() int { return max(len(r.lanes), int(r.reportedShards.Load())) }
+
+// noteShards raises [route.shardCount] to n.
+func (r *route) noteShards(n uint32) {
+	for old := r.reportedShards.Load(); n > old && !r.reportedShards.CompareAndSwap(old, n); {
+		old = r.reportedShards.Load()
+	}
+}
+
+// checkShard returns [ErrNotFound] unless the queue has a shard. A message's id can arrive before the news
+// that its shard was added, so the route alone cannot refuse it.
+func (q *Queue) checkShard(ctx context.Context, r *route, shard uint32) *Error {
+	if int64(shard) >= int64(r.shardCount()) {
+		info, err := q.c.lookup(ctx, q.name)
+		if err != nil {
+			return err
+		}
+		if info.Log == r.info.Log {
+			r.noteShards(uint32(len(info.Shards)))
+		}
+	}
+	if int64(shard) >= int64(r.shardCount()) {
+		return code.New(code.NotFound, "queue %s has no shard %d", q.name, shard)
+	}
+	return nil
+}
+
+// runOnAll runs a command on every shard, including those that the responses reveal, and returns the number of
+// messages affected.
+func (c *command) runOnAll(f *wire.GroupCommand) (uint64, *Error) {
+	known := c.r.shardCount()
+	// An added shard does not know the commands that preceded it, so it would apply the retry of one to a later
+	// group of that name. A command that can drop messages therefore needs the group's id from shard 0 first.
+	deletes := f.Op == wire.GroupDelete
+	if deletes || f.Op == wire.GroupSeek || f.Op == wire.GroupReset || f.Op == wire.GroupDiscard {
+		known = originalShards(c.r.info)
+	}
+	result, err := c.runOn(f, firstShards(known))
+	added := firstShards(c.r.shardCount())[known:]
+	mayHaveRemainder := deletes && err != nil && err.Code == code.NotFound // after an interrupted deletion
+	if len(added) == 0 || (err != nil && !mayHaveRemainder) {
+		return result.Count, err
+	}
+	repeat := *f
+	repeat.GroupID = result.GroupID
+	rest, failure := c.runOn(&repeat, added)
+	return result.Count + rest.Count, cmp.Or(partlyApplied(failure), err)
+}
 
 // extend creates the group in added shards, with the id and settings that it has in shard 0. The error
 // is [ErrNotFound] if it does not exist there.
@@ -35,20 +99,50 @@ func (g *Group) extend(ctx context.Context, log batch.LogID, shards ...uint32) *
 	})
 }
 
-// send sends a command to its shard. If an added shard lacks the group, send creates it first.
+// send sends a command to its shard. If a stream's added shard lacks the group, send creates it first.
 func (c *command) send(f *wire.GroupCommand, done *wire.GroupDone) *Error {
 	caller := c.g.q.c.caller
 	err := caller.call(c.ctx, f, done)
-	if err == nil || err.Code != code.NotFound || !isAdded(c.r.info, f.Shard) || f.Group == "" || f.Op == wire.GroupCreate {
+	if err == nil {
+		c.r.noteShards(done.Shards)
+		return nil
+	}
+	if f.Op == wire.GroupDelete && isAdded(c.r.info, f.Shard) {
+		if err.Code == code.Conflict {
+			err = c.deleteStray(*f)
+		}
+		if err != nil && err.Code == code.NotFound {
+			return nil // the original shards report whether the group existed
+		}
 		return err
 	}
-	if f.Op == wire.GroupDelete { // the original shards report whether the group existed
-		return nil
+	if err.Code != code.NotFound || !mayLackGroups(c.r.info, f.Shard) || f.Group == "" || f.Op == wire.GroupCreate {
+		return err
 	}
 	if err := c.g.extend(c.ctx, f.Log, f.Shard); err != nil {
 		return err
 	}
 	return caller.call(c.ctx, f, done)
+}
+
+// deleteStray handles a deletion that has found a group with another id in an added shard. If shard 0 has that
+// group too, it was created again, and stays. Otherwise an interrupted deletion has left it, and it would conflict
+// with every new group of its name.
+func (c *command) deleteStray(f wire.GroupCommand) *Error {
+	found, err := c.state(f.Shard)
+	if err != nil {
+		return err
+	}
+	first, err := c.state(0) // only now, because a group is created there first
+	switch {
+	case err == nil && first.ID == found.ID:
+		return nil
+	case err != nil && err.Code != code.NotFound:
+		return err
+	}
+	f.GroupID = found.ID
+	_, _ = crand.Read(f.ID[:]) // the shard remembers that it has refused the first id
+	return c.g.q.c.caller.call(c.ctx, &f, &wire.GroupDone{})
 }
 
 // extendListed creates the groups that byShard lists for shard 0 in the added shards that lack them,
@@ -60,7 +154,7 @@ func (q *Queue) extendListed(ctx context.Context, r *route, shards []uint32, byS
 	for _, group := range byShard[0] {
 		var lacking []uint32
 		for i, shard := range shards {
-			if isAdded(r.info, shard) && !slices.ContainsFunc(byShard[i], func(x wire.GroupInfo) bool { return x.Name == group.Name }) {
+			if mayLackGroups(r.info, shard) && !slices.ContainsFunc(byShard[i], func(x wire.GroupInfo) bool { return x.Name == group.Name }) {
 				lacking = append(lacking, shard)
 			}
 		}
@@ -78,7 +172,7 @@ func (q *Queue) extendListed(ctx context.Context, r *route, shards []uint32, byS
 // extendGroups creates one group, or all if group is empty, in the added shards that lack it.
 func (q *Queue) extendGroups(ctx context.Context, group string) *Error {
 	r, err := q.resolve(ctx)
-	if err == nil && r.info.FirstShards != 0 {
+	if err == nil && r.info.FirstShards != 0 && extendsGroups(r.info) {
 		_, err = q.infos(ctx, group, true, nil)
 	}
 	return err
@@ -88,8 +182,11 @@ func (q *Queue) extendGroups(ctx context.Context, group string) *Error {
 func (g *Consumer) addShards(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	// In a queue too, the consumer completes an unfinished creation from shard 0, rather than create a group that
+	// may just have been deleted. If a queue's shard lacks a temporary group, it may have deleted messages (Q24).
+	extends := g.extendsGroups || !g.isTemporary()
 	for len(g.shards) < n {
-		g.addShard(true)
+		g.addShard(extends)
 	}
 	g.together = len(g.shards)
 	wait.Signal(g.kick)

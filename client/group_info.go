@@ -135,7 +135,7 @@ func (q *Queue) infos(ctx context.Context, group string, partial bool, opts []In
 	for _, o := range opts {
 		o.applyInfo(&ask)
 	}
-	shards := firstShards(len(r.lanes))
+	shards := firstShards(r.shardCount())
 	if partial {
 		if shards, err = q.c.readable(ctx, r.info.Log, shards, probeGroups); err != nil {
 			return nil, err.InLog(q.name)
@@ -178,7 +178,7 @@ func (q *Queue) queryShards(ctx context.Context, r *route, shards []uint32, ask 
 		for {
 			var page wire.GroupInfos
 			err := q.c.caller.call(ctx, &own, &page)
-			if err != nil && err.Code == code.NotFound && isAdded(r.info, own.Shard) {
+			if err != nil && err.Code == code.NotFound && mayLackGroups(r.info, own.Shard) {
 				return nil // the group may not have been extended to it yet
 			}
 			if err != nil {
@@ -258,8 +258,8 @@ func (g *Group) message(ctx context.Context, id MessageID) (*QueueRecord, *Error
 	if err != nil {
 		return nil, err
 	}
-	if int64(id.Shard) >= int64(len(r.lanes)) {
-		return nil, code.New(code.NotFound, "queue %s has no shard %d", g.q.name, id.Shard)
+	if err := g.q.checkShard(ctx, r, id.Shard); err != nil {
+		return nil, err
 	}
 	if err := g.q.extendGroups(ctx, g.name); err != nil {
 		return nil, err

@@ -201,10 +201,10 @@ func (g *Group) correction(ctx context.Context, op wire.GroupOp) (_ *wire.GroupC
 		return nil, nil, err
 	}
 	defer c.cancel()
-	if len(c.r.lanes) == 1 {
+	if c.r.shardCount() == 1 {
 		return nil, nil, nil
 	}
-	wants := make([]*wire.GroupCommand, len(c.r.lanes))
+	wants := make([]*wire.GroupCommand, c.r.shardCount())
 	if err := together(len(wants), func(i int) *Error {
 		have, err := c.state(uint32(i))
 		if err == nil {

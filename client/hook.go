@@ -176,7 +176,7 @@ func (hook) CurrentShards(err error) (shards int, ok bool) {
 
 // Compact begins or continues the compaction with an id in each shard of a log, and returns their progress. A shard
 // whose leader does not respond before ctx ends counts as running. Applications call the admin client's Compact.
-func (hook) Compact(ctx context.Context, c *Client, name string, id uint64) (batch.LogID, []wire.Compaction, error) {
+func (h hook) Compact(ctx context.Context, c *Client, name string, id uint64) (batch.LogID, []wire.Compaction, error) {
 	info, err := c.lookup(ctx, name)
 	if err != nil {
 		return batch.LogID{}, nil, err
@@ -192,6 +192,10 @@ func (hook) Compact(ctx context.Context, c *Client, name string, id uint64) (bat
 		}
 		return nil
 	})
+	// Shards that were added meanwhile may already have data to erase.
+	if now, failure := c.lookup(ctx, name); err == nil && failure == nil && len(now.Shards) > len(shards) {
+		return h.Compact(ctx, c, name, id)
+	}
 	return info.Log, shards, orNil(err)
 }
 

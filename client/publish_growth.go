@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// When a stream gets more shards, a publisher changes to a new route:
+// When a log gets more shards, a publisher changes to a new route:
 //
 //  1. The old route's lanes take no more records. Their batches keep their shards, so that a retry is
 //     still recognized.
@@ -40,7 +40,7 @@ func isAdded(info *wire.LogInfo, shard uint32) bool { return int(shard) >= origi
 
 // watchShards calls grown with the new number of shards whenever the log gets more, until ctx ends.
 func (c *Client) watchShards(ctx context.Context, info *wire.LogInfo, grown func(shards int)) {
-	if info.Keep == wire.KeepAll && info.Storage == wire.StorageDisk { // no other log can grow
+	if info.Keep != wire.KeepNewest && info.Storage == wire.StorageDisk { // no other log can grow
 		context.AfterFunc(ctx, c.router.WatchShards(info.Log, len(info.Shards), grown))
 	}
 }
@@ -82,7 +82,7 @@ func (p *Publisher) awaitOutgrown(ctx context.Context, info *wire.LogInfo) *Erro
 	return nil
 }
 
-// checkNamedKey refuses a named publisher's record with a key if the stream has grown. Its old shard
+// checkNamedKey refuses a named publisher's record with a key if the log has grown. Its old shard
 // would break the key's order, and its new one would make a replay skip or repeat records.
 func (p *Publisher) checkNamedKey(r *route, rec *Record) *Error {
 	if p.cfg.producer == 0 || (r.info.FirstShards == 0 && !r.outgrown.Load()) {
@@ -123,7 +123,9 @@ func (p *Publisher) findMoved(ctx context.Context, r *route, rec *Record) (*flig
 			left = append(left, l)
 		}
 	}
-	return p.probe(ctx, r, left, Record{Key: rec.Key, DedupID: rec.DedupID})
+	probe := Record{Key: rec.Key, DedupID: rec.DedupID}
+	probe.options.call.KeepMs = rec.options.call.KeepMs // only a call's acknowledgement has a ticket
+	return p.probe(ctx, r, left, probe)
 }
 
 // anyStored reports whether a shard has stored its part of an external producer's write.
@@ -169,7 +171,7 @@ func (p *Publisher) probe(ctx context.Context, r *route, lanes []*lane, rec Reco
 		return nil, nil //nolint:nilnil // no shard has it
 	}
 	e := *code.From(err)
-	e.Message = "look for an earlier attempt in the shards from before the stream grew: " + e.Message
+	e.Message = "look for an earlier attempt in the shards from before the log grew: " + e.Message
 	if e.Class == Unknown {
 		e.Class = Refused // a probe stores nothing
 	}

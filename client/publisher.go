@@ -59,6 +59,8 @@ type route struct {
 	// holds to queue batches in either all of its lanes or none.
 	outgrown atomic.Bool
 	adding   sync.RWMutex
+	// reportedShards is the highest number of shards that a response has revealed; see [route.shardCount].
+	reportedShards atomic.Uint32
 	// sticky is the shard for records without a key: one batch, then the next shard.
 	sticky  atomic.Uint32
 	keyless atomic.Bool // such a record has been published

@@ -224,7 +224,7 @@ func (q *Queue) Dropped(ctx context.Context) (uint64, error) {
 		if err != nil {
 			return 0, err
 		}
-		counts := make([]uint64, len(r.lanes))
+		counts := make([]uint64, r.shardCount())
 		err = together(len(counts), func(i int) *Error {
 			var page wire.GroupInfos
 			err := q.c.caller.call(ctx, &wire.GroupQuery{Log: r.info.Log, Shard: uint32(i), Limit: 1}, &page)
@@ -293,6 +293,7 @@ func (q *Queue) PreparePurge(ctx context.Context) (*PurgePlan, error) {
 	if info.Keep != wire.KeepUnsettled {
 		return nil, code.New(code.BadRequest, "purge %s: it is not a queue with keep unsettled: check the name; to empty a stream, trim it", q.name)
 	}
+	known := info.Shards
 	// The ends are read once, so that a retry of a trim cannot delete later messages.
 	shards, err := q.c.Offsets(ctx, q.name)
 	if err != nil {
@@ -301,6 +302,13 @@ func (q *Queue) PreparePurge(ctx context.Context) (*PurgePlan, error) {
 	pages, err := q.countBelow(ctx, shards)
 	if err != nil {
 		return nil, err
+	}
+	// The first lookup may have come from a broker that had yet to learn of added shards.
+	if info, err = q.c.Info(ctx, q.name); err != nil {
+		return nil, err
+	}
+	if info.Shards > known {
+		return q.PreparePurge(ctx)
 	}
 	plan := &PurgePlan{Shards: shards, Exact: true, q: q}
 	if slices.ContainsFunc(pages, func(page wire.GroupInfos) bool { return !page.Counted }) {

@@ -212,7 +212,7 @@ func (s *Schedule) command(ctx context.Context, f *wire.ScheduleCommand, done *w
 		f.ID = commandID(commandKey(ctx), "schedule", uint8(f.Op), s.name, nil)
 	}
 	return s.q.withSchedules(ctx, func(ctx context.Context, info *wire.LogInfo) *Error {
-		f.Log, f.Shard, f.Name = info.Log, shardOfKey(info, []byte(s.name)), s.name
+		f.Log, f.Shard, f.Name = info.Log, s.shard(info), s.name
 		uncertain := false // an attempt may have succeeded
 		err := s.q.c.caller.callAndNote(ctx, f, done, func(failed *Error) {
 			refused := failed.Class == Refused && (failed.Code == code.StorageFull || failed.Code == code.Overloaded)
@@ -225,6 +225,11 @@ func (s *Schedule) command(ctx context.Context, f *wire.ScheduleCommand, done *w
 		}
 		return err
 	})
+}
+
+// shard returns the shard that has the schedule. Added shards do not count, or a name could get a second one.
+func (s *Schedule) shard(info *wire.LogInfo) uint32 {
+	return shardAmong(info.Partitioner, []byte(s.name), originalShards(info))
 }
 
 func checkScheduleName(name string) *Error {
@@ -260,7 +265,7 @@ func (s *Schedule) Info(ctx context.Context) (ScheduleInfo, error) {
 	}
 	var page wire.Schedules
 	if err := s.q.withSchedules(ctx, func(ctx context.Context, info *wire.LogInfo) *Error {
-		return s.q.c.caller.call(ctx, &wire.ScheduleQuery{Log: info.Log, Shard: shardOfKey(info, []byte(s.name)), Name: s.name}, &page)
+		return s.q.c.caller.call(ctx, &wire.ScheduleQuery{Log: info.Log, Shard: s.shard(info), Name: s.name}, &page)
 	}); err != nil {
 		return ScheduleInfo{}, err
 	}
@@ -307,7 +312,7 @@ func (q *Queue) firstSchedulePages(ctx context.Context, after string) (pages []w
 		}
 	}
 	err = q.withSchedules(ctx, func(ctx context.Context, info *wire.LogInfo) *Error {
-		pages = make([]wire.Schedules, len(info.Shards))
+		pages = make([]wire.Schedules, originalShards(info))
 		return together(len(pages), func(i int) *Error {
 			return q.c.caller.call(ctx, &wire.ScheduleQuery{Log: info.Log, Shard: uint32(i), After: after, Limit: firstSchedulePage}, &pages[i])
 		})

@@ -237,7 +237,7 @@ func (l *lane) browse(ctx context.Context, corr uint64, f *wire.Browse) error {
 	if refused != nil {
 		return l.lane.Send(l.frameError(corr, refused))
 	}
-	if f.Filter.Kind == wire.FilterExact { // clients send this to the key's home only
+	if f.Filter.Kind == wire.FilterExact && l.conn.older() { // release 0.14 asks only the key's home
 		if err := l.requireHome(ctx, s, noFinds); err != nil {
 			return l.lane.Send(l.frameError(corr, err))
 		}

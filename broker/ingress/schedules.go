@@ -3,6 +3,7 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -107,7 +108,10 @@ func (l *lane) scheduleCommand(ctx context.Context, f *wire.ScheduleCommand) (wi
 }
 
 func (l *lane) checkScheduleCommand(rl *router.Log, f *wire.ScheduleCommand) *code.Error {
-	home := homeIn(infoOf(rl))([]byte(f.Name))
+	// A schedule never moves, so added shards do not count.
+	original := *infoOf(rl)
+	original.Shards = cmp.Or(original.FirstShards, original.Shards)
+	home := homeIn(&original)([]byte(f.Name))
 	switch {
 	case f.ID == [16]byte{}:
 		return code.New(code.BadRequest, "a schedule command requires a random, nonzero request id")

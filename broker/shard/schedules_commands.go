@@ -132,7 +132,7 @@ func (t *schedules) admit(ev *ChangeSchedule, known bool) *code.Error {
 		// Other logs can gain shards, which would change the shard of a name, or lose their files.
 		return code.New(code.BadRequest, "only a queue (a log with keep unsettled) can have schedules")
 	case namesOf(t).Len() >= t.cfg.MaxSchedules:
-		return code.New(code.TooMany, "the shard has reached its limit of %d schedules: delete one, or use a queue with more shards", t.cfg.MaxSchedules).
+		return code.New(code.TooMany, "the shard has reached its limit of %d schedules: delete one, or use a queue that was created with more shards", t.cfg.MaxSchedules).
 			With(code.DetailLimit, uint64(t.cfg.MaxSchedules))
 	}
 	return nil
