@@ -16,6 +16,7 @@ import (
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/sharegroup"
+	"margay.dev/wire/control"
 )
 
 // assignor is Kafka's name for its only assignor of share groups.
@@ -133,9 +134,10 @@ func (h *Handler) visibleTopics(stored *group.Share) (all []askedTopic) {
 
 // followGrowth creates the queue group in a topic's added partitions, as a member or `margay group info` would.
 // Otherwise a group without members would show no lag there. After a failure, their lag remains unknown.
+// A queue's added shards adopt their groups, so one that is missing there was deleted.
 func (h *Handler) followGrowth(ctx context.Context, l *leaders, g coordinated, stored *group.Share, topic string) {
 	t, refusal := h.user.Topic(topic, adminActions()...)
-	if refusal != nil || !hasGrown(stored, t) || h.Catalog.ReadOnly() != nil {
+	if refusal != nil || t.Keep == control.KeepUnsettled || !hasGrown(stored, t) || h.Catalog.ReadOnly() != nil {
 		return
 	}
 	unlock, refusal := h.lock(ctx, g.name)

@@ -49,6 +49,9 @@ func (l *leaders) connect(ctx context.Context, t catalog.Topic, shard int) (*lin
 	if !found {
 		return nil, code.New(code.Deleted, "the topic has been deleted")
 	}
+	if shard >= len(log.Shards) {
+		return nil, code.New(code.Unavailable, "this broker does not know the added shard yet")
+	}
 	route := log.Shards[shard]
 	if route.Leader == l.h.Catalog.Node() {
 		return l.h.user.Link, nil
@@ -142,13 +145,41 @@ func firstNumbers[T int | int32](n int) []T {
 	return all
 }
 
-// command runs a command in one shard.
+// command runs a command in one shard. If that reports shards which the request does not know, it runs there too.
 func (q queueGroup) command(ctx context.Context, shard int, f wire.GroupCommand) (wire.GroupDone, *errcode.Error) {
 	done, err := q.send(ctx, shard, f)
-	if err == nil || (f.Op == wire.GroupDelete && errors.Is(err, code.NotFound)) {
+	added := shard >= len(q.topic.Routes)
+	switch {
+	case err == nil:
+		return done, q.repeatInAdded(ctx, f, done)
+	case f.Op == wire.GroupDelete && errors.Is(err, code.NotFound):
+		return done, nil
+	case f.Op == wire.GroupDelete && added && errors.Is(err, code.Conflict): // it has adopted a later group
 		return done, nil
 	}
 	return done, q.refusal(shard, err)
+}
+
+// repeatInAdded takes the response of shard 0, and repeats its command in the shards that were added to a queue
+// during the request. They may have adopted the groups of shard 0 before the command. Any later shard adopts its
+// result.
+func (q queueGroup) repeatInAdded(ctx context.Context, f wire.GroupCommand, done wire.GroupDone) *errcode.Error {
+	known := len(q.topic.Routes)
+	switch {
+	case int(done.Shards) <= known:
+		return nil
+	case f.Op == wire.GroupSeek: // it is for one shard
+		return nil
+	case f.Op == wire.GroupCreate && !done.Created && !done.Again: // its creator has the settings, and repeats
+		return nil
+	case f.Op == wire.GroupCreate:
+		f.Position = wire.Position{Kind: wire.PositionEarliest}
+	}
+	f.GroupID = done.GroupID
+	return cmp.Or(protocol.ForEachGroup(firstNumbers[int](int(done.Shards))[known:], func(shard int) *errcode.Error {
+		_, refusal := q.command(ctx, shard, f)
+		return refusal
+	})...)
 }
 
 // send is like [queueGroup.command], but returns the leader's own error.
