@@ -65,6 +65,7 @@ func mutations() []mutation {
 	all = append(all, reservedKeyRules()...)
 	all = append(all, independentBatchRules()...)
 	all = append(all, selectionRules()...)
+	all = append(all, growingClientRules()...)
 	all = append(all, storedCatalogRules()...)
 	all = append(all, migrationRules()...)
 	all = append(all, formatRules()...)

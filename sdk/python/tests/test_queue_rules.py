@@ -107,3 +107,12 @@ def test_purge_warns_of_an_estimated_count(
         url, _ = serve(lambda _: response(plan))
         assert connect(url=url).queue("q").purge() == 7
     assert ("7, is an estimate" in caplog.text) == estimate
+
+
+def test_worker_and_caller_use_added_shards(connect: Connect, server: Server, name: str) -> None:
+    queue = create(connect(), name)
+    with working(queue, lambda message: str(message.shard)):
+        queue.call("before", timeout=PATIENCE)
+        server.run("queue", "update", name, "--shards", "4", "--move-keys")
+        shards = {queue.call("v", key=f"k{n}", timeout=PATIENCE).value for n in range(20)}
+    assert shards == {b"0", b"1", b"2", b"3"}

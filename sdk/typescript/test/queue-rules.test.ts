@@ -126,3 +126,13 @@ test("a worker keeps a temporary group", async (t) => {
   const depthOrCode = () => queue.depth("g").catch(({ code }) => code);
   await eventually(async () => (await depthOrCode()) === "not_found", 500);
 });
+
+test("a worker and a caller use added shards", async (t) => {
+  const queue = await create();
+  work(t, queue, (message) => [message.shard], { replyWithResult: true });
+  await queue.call("before", patient);
+  await server.run("queue", "update", queue.name, "--shards", "4", "--move-keys");
+  const calls = Array.from({ length: 20 }, (_, n) => queue.call("v", { ...patient, key: `k${n}` }));
+  const shards = (await Promise.all(calls)).flatMap((reply) => reply.json<number[]>());
+  assert.deepEqual(new Set(shards), new Set([0, 1, 2, 3]));
+});
