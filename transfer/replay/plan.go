@@ -234,6 +234,9 @@ func (j *job) planNamed(target *brokerapi.Snapshot, o *Options) error {
 	switch {
 	case j.target == nil:
 		return fmt.Errorf("%w at the context's site: %s", ErrNoLog, name)
+	case j.source.settings != nil && j.source.settings.Storage == control.StorageMemory:
+		// A success would suggest that the log can be deleted and replayed.
+		return fmt.Errorf("%w: %s is stored in memory, so the directories have none of its records", ErrMismatch, j.source.label())
 	case o.Offsets == nil && j.continued():
 		return fmt.Errorf("%w: %s is the same log in both, so it would get its records twice; give --after, --offsets or --into", ErrMismatch, name)
 	case o.Offsets == nil:

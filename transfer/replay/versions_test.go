@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"margay.dev/transfer/disk"
 	"margay.dev/transfer/replay"
 	"margay.dev/wire/await"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -164,6 +166,27 @@ func TestReplayPassesVersionsThatItsSourceLacks(t *testing.T) {
 		must(t, err)
 		if e.Version <= 6 {
 			t.Errorf("the key has the version %d again", e.Version)
+		}
+	})
+}
+
+// The guide deletes a cache once a dry run has succeeded.
+func TestDryRunRefusesACacheThatACopyCannotRefill(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		a := startSite(t, t.TempDir())
+		a.create(control.PresetCache, control.LogSpec{Name: "trial"})
+		a.create(control.PresetCache, control.LogSpec{Name: "state", Shards: new(4)})
+		_, err := a.Admin().CreateCache(t.Context(), admin.CacheSpec{Name: "memory", Storage: new(control.StorageMemory)})
+		must(t, err)
+		a.publish("memory", pair("k", "v"))
+		a.publish("state", pair("k", "v"), pair(batch.ProcessorPrefix+"p/at/0/0", "position"))
+		dir := a.restoredCopy(0)
+		for name, want := range map[string]string{"memory": "stored in memory", "state": "the state of a processor"} {
+			o := named(name)
+			o.Into, o.DryRun = scope+"trial", true
+			if got := fmt.Sprint(a.tryReplay(o, dir)); !strings.Contains(got, want) {
+				t.Errorf("%s: got %s, want %q", name, got, want)
+			}
 		}
 	})
 }
