@@ -127,8 +127,9 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 		}
 		own := f
 		own.Position = cfg.From.in(uint32(i))
-		// The group may be older than the shard.
-		if isAdded(cmd.r.info, uint32(i)) && (!first.Created || own.Position.Kind == wire.PositionNone) {
+		// The group may be older than the shard. A queue's shard has then adopted it, so a retry keeps its position.
+		isCreator := first.Created || (first.Again && !extendsGroups(cmd.r.info))
+		if isAdded(cmd.r.info, uint32(i)) && (!isCreator || own.Position.Kind == wire.PositionNone) {
 			own.Position = PlaceEarliest().at
 		}
 		done, err := cmd.ask(uint32(i), &own)

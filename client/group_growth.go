@@ -101,20 +101,17 @@ func (g *Group) extend(ctx context.Context, log batch.LogID, shards ...uint32) *
 
 // send sends a command to its shard. If a stream's added shard lacks the group, send creates it first.
 func (c *command) send(f *wire.GroupCommand, done *wire.GroupDone) *Error {
+	if f.Op == wire.GroupDelete && isAdded(c.r.info, f.Shard) {
+		if err := c.deleteInAdded(f, done); err != nil && err.Code != code.NotFound {
+			return err
+		}
+		return nil // the original shards report whether the group existed
+	}
 	caller := c.g.q.c.caller
 	err := caller.call(c.ctx, f, done)
 	if err == nil {
 		c.r.noteShards(done.Shards)
 		return nil
-	}
-	if f.Op == wire.GroupDelete && isAdded(c.r.info, f.Shard) {
-		if err.Code == code.Conflict {
-			err = c.deleteStray(*f)
-		}
-		if err != nil && err.Code == code.NotFound {
-			return nil // the original shards report whether the group existed
-		}
-		return err
 	}
 	if err.Code != code.NotFound || !mayLackGroups(c.r.info, f.Shard) || f.Group == "" || f.Op == wire.GroupCreate {
 		return err
@@ -125,7 +122,18 @@ func (c *command) send(f *wire.GroupCommand, done *wire.GroupDone) *Error {
 	return caller.call(c.ctx, f, done)
 }
 
-// deleteStray handles a deletion that has found a group with another id in an added shard. If shard 0 has that
+// deleteInAdded deletes the group in an added shard, and never by its name alone: the refusal of shard 0 may be the
+// stored one of an earlier attempt, and the group may have been created since.
+func (c *command) deleteInAdded(f *wire.GroupCommand, done *wire.GroupDone) *Error {
+	if f.GroupID != 0 {
+		if err := c.g.q.c.caller.call(c.ctx, f, done); err == nil || err.Code != code.Conflict {
+			return err
+		}
+	}
+	return c.deleteStray(*f)
+}
+
+// deleteStray handles an added shard's group that the deletion does not name by its id. If shard 0 has that
 // group too, it was created again, and stays. Otherwise an interrupted deletion has left it, and it would conflict
 // with every new group of its name.
 func (c *command) deleteStray(f wire.GroupCommand) *Error {

@@ -331,7 +331,8 @@ func presentFilter(s *batch.GroupSettings) *batch.KeyFilter {
 // costs them no attempt. A zero field sets no limit.
 //
 // The group's limits are divided among the shards, so they are reached only if every shard has messages. The
-// limits for each key are exact, and do not apply to messages without a key.
+// limits for each key hold in each shard, so they are exact until added shards move keys. They do not apply to
+// messages without a key.
 type Throttle struct {
 	// MaxRunning is the number of messages that the consumers may hold at once. It must be at least the number of
 	// shards, and at most 1,000,000. With it, a group that has a backlog pauses after a change of leader, for up

@@ -4,6 +4,7 @@ package bubble
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -319,6 +320,51 @@ func TestRepeatedDeletionSparesARecreatedGroupInAddedShards(t *testing.T) {
 		x.pushKeys(20)
 		must(0, x.q.Group("g").Delete(once))(t)
 		if got := x.groups(); got != "g:4:20" {
+			t.Errorf("got the groups %q", got)
+		}
+	})
+}
+
+// Q6
+func TestRepeatedRefusedDeletionSparesALaterGroupInAddedShards(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startGrowingQueue(t, b)
+		once := control.WithIdempotencyKey(t.Context(), "once")
+		refused := func() {
+			if err := x.q.Group("h").Delete(once); !errors.Is(err, client.ErrNotFound) {
+				t.Fatalf("got %v, want not_found", err)
+			}
+		}
+		refused()
+		must(0, x.q.Group("h").Ensure(t.Context(), client.GroupConfig{}))(t)
+		x.grow()
+		x.pushKeys(20)
+		refused()
+		if got := x.groups(); got != "g:4:20 h:4:20" {
+			t.Errorf("got the groups %q", got)
+		}
+	})
+}
+
+func TestRepeatedCreationKeepsItsPositionInAddedShards(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startGrowingQueue(t, b)
+		x.grow()
+		x.pushKeys(20)
+		once := control.WithIdempotencyKey(t.Context(), "once")
+		latest := client.GroupConfig{From: client.PlaceLatest()}
+		b.Network.SetWeather(Weather{Delay: 50 * time.Millisecond})
+		short, cancel := context.WithTimeout(once, 75*time.Millisecond) // only shard 0 gets it
+		defer cancel()
+		if err := x.q.Group("h").Ensure(short, latest); err == nil {
+			t.Fatal("the creation was not interrupted")
+		}
+		time.Sleep(time.Second)
+		if got := x.groups(); got != "g:4:20 h:1:0" {
+			t.Fatalf("after the interruption, got the groups %q", got)
+		}
+		must(0, x.q.Group("h").Ensure(once, latest))(t)
+		if got := x.groups(); got != "g:4:20 h:4:0" {
 			t.Errorf("got the groups %q", got)
 		}
 	})

@@ -16,6 +16,7 @@ import (
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
@@ -124,7 +125,13 @@ func (q queueGroup) state(ctx context.Context, shard int, exact bool) (*wire.Gro
 }
 
 // states returns the result of [queueGroup.state] for every shard.
+//
+// It waits out a queue's announcement of more shards. Shard 0 then applies a command without confirming it, and
+// the client's retry would find nothing left to do, although the announced shards may lack the result.
 func (q queueGroup) states(ctx context.Context) ([]*wire.GroupInfo, *errcode.Error) {
+	if q.topic.NextShards != 0 && q.topic.Keep == control.KeepUnsettled {
+		return nil, q.refusal(0, code.New(code.Unavailable, "the queue is getting more shards"))
+	}
 	states := make([]*wire.GroupInfo, len(q.topic.Routes))
 	return states, q.eachShard(func(shard int) (refusal *errcode.Error) {
 		states[shard], refusal = q.state(ctx, shard, false)
