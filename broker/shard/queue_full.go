@@ -5,6 +5,7 @@ package shard
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"time"
 
 	"margay.dev/wire/code"
@@ -66,8 +67,12 @@ func (q *groupDriver) describeFull() string {
 		q.cfg.Shard, q.cfg.MaxBytes, q.groups.Holder())
 }
 
+// UnknownBytes is the argument of [Core.WhyFull] if the caller has not counted the unsettled bytes.
+const UnknownBytes int64 = math.MaxInt64
+
 // WhyFull returns the reason if the shard is a queue that refuses pushes at its size limit, and otherwise "".
-func (c *Core) WhyFull() string {
+// maxUnsettled is an upper bound of [Core.UnsettledBytes]. The queue counts only if every bound reaches the limit.
+func (c *Core) WhyFull(maxUnsettled int64) string {
 	q := c.queue
 	f := &q.fill
 	if !q.cfg.refusesAtLimit() {
@@ -76,11 +81,23 @@ func (c *Core) WhyFull() string {
 	if f.valid && f.changes == q.groups.Changes() && f.counted+f.appended < q.cfg.MaxBytes { // step 2
 		return ""
 	}
+	if min(maxUnsettled, q.retainedBytes()) < q.cfg.MaxBytes {
+		return ""
+	}
 	// The count is not kept. It would postpone that of the next push, which may follow a settlement.
 	if c.UnsettledBytes(nil) < q.cfg.MaxBytes {
 		return ""
 	}
 	return q.describeFull()
+}
+
+// retainedBytes is what a count would find if no retained message were settled. It visits no message.
+func (q *groupDriver) retainedBytes() int64 {
+	bytes := q.places.allBytes + q.groups.ReplyBytes()
+	for i := range q.sizes.blocks {
+		bytes += q.sizes.blocks[i].all.stored
+	}
+	return bytes
 }
 
 func (q *groupDriver) needsRecount(now int64) bool {

@@ -96,6 +96,25 @@ func TestFullQueueStaysFullUnderANewLeader(t *testing.T) {
 	}
 }
 
+func TestWhyFullCountsOnlyIfEveryBoundReachesTheLimit(t *testing.T) {
+	r, job := newLimitedQueue(t), sized("job", 1000)
+	r.pushLater(job)
+	r.create(nil) // the latest count is now outdated
+	counts := func(maxUnsettled int64) bool {
+		return testing.AllocsPerRun(1, func() { r.c.WhyFull(maxUnsettled) }) > 0 // a count allocates its readings
+	}
+	if counts(UnknownBytes) {
+		t.Error("it counts a queue that retains less than its limit")
+	}
+	r.fillUp(job, func() {})
+	if r.c.WhyFull(UnknownBytes) == "" {
+		t.Error("the full queue has no reason")
+	}
+	if counts(queueLimit - 1) {
+		t.Error("it counts, although the caller's bound is below the limit")
+	}
+}
+
 func TestUncommittedPushesCountTowardsAQueuesLimit(t *testing.T) {
 	r := newFilterRig(t, Config{KeepUnsettled: true, MaxBytes: queueLimit, Replicas: []string{"n", "b", "c"}})
 	r.lagging = true
@@ -113,6 +132,9 @@ func TestLimitedQueueFollowsItsModel(t *testing.T) {
 		unsettled, bytes, refusals := map[uint64]int{}, 0, 0
 		for range 400 {
 			held = append(held, r.take(worker)...)
+			if counted, bound := r.c.UnsettledBytes(nil), r.c.queue.retainedBytes(); counted > bound {
+				t.Fatalf("seed %d: the count of %d bytes exceeds its bound of %d", seed, counted, bound)
+			}
 			switch x := rng.IntN(100); {
 			case x < 60:
 				size := 400 + rng.IntN(1200)

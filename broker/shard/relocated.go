@@ -37,6 +37,8 @@ type places struct {
 	ready bool
 	build *BuildPlaces
 	again int64 // earliest time to retry the build (us)
+	// allBytes is the total size of the records. A seek can make settled ones count again before their marks change.
+	allBytes int64
 	// Keys are held only once a group has a filter. While keyed is set, every row has its key.
 	wantsKeys, keyed bool
 	// unread is set if the shard has opened without a build. The index then lacks the copies that an earlier
@@ -165,6 +167,7 @@ func (p *places) knowsAllCopies() bool {
 func (p *places) set(x place) {
 	was, _ := rowsOf(p).Set(x.message.Offset, x)
 	p.bytes += x.liveBytes() - was.liveBytes()
+	p.allBytes += int64(x.size) - int64(was.size)
 	p.keys += x.keyBytes() - was.keyBytes()
 }
 
@@ -386,6 +389,7 @@ func (p *places) forgetDeleted() {
 	for _, o := range gone {
 		was, _ := rowsOf(p).Delete(o)
 		p.bytes -= was.liveBytes()
+		p.allBytes -= int64(was.size)
 		p.keys -= was.keyBytes()
 	}
 }
