@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"margay.dev/wire"
@@ -85,7 +86,9 @@ func (hook) CursorsWithLag(ctx context.Context, c *Client, stream string) ([]con
 		all[i] = control.CursorDocument{Name: x.Name, Shard: x.Shard, Offset: x.Offset, Generation: x.Generation, Held: x.Held, Updated: x.Updated.UTC()}
 		if s := slices.IndexFunc(shards, func(o Offsets) bool { return o.Shard == x.Shard }); s >= 0 {
 			all[i].Lag = holes.Records(shards[s], x.Offset, shards[s].Latest)
-			if !isCacheOrQueue(info.Keep) {
+			// An open subscription may have read beyond its cursor, and fails by itself if it is overtaken.
+			isReading := x.Held && !strings.HasPrefix(x.Name, control.ProcessorCursorPrefix)
+			if !isCacheOrQueue(info.Keep) && !isReading {
 				all[i].Lost = holes.Records(Offsets{Shard: x.Shard, Latest: shards[s].Earliest}, x.Offset, shards[s].Earliest)
 			}
 		}

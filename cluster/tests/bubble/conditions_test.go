@@ -186,7 +186,7 @@ func TestLastingRefusalOrLossIsShownUntilItsRemedy(t *testing.T) {
 			},
 		},
 		"overtaken reader": {
-			preset: control.PresetStream, condition: control.ConditionRecordsLost, words: `7 records of shard 0 before cursor "away"`,
+			preset: control.PresetStream, condition: control.ConditionRecordsLost, words: `up to 7 records of shard 0 before cursor "away"`,
 			cause: func(x *brokers, c *client.Client) {
 				must(c.Subscribe(x.t.Context(), "s", client.Durable("away")))(x.t).Close()
 				publishSized(x.t, c, 7)
@@ -227,6 +227,32 @@ func TestLastingRefusalOrLossIsShownUntilItsRemedy(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOpenSubscriptionWithAnOldCursorHasLostNothing(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x, ctx := startBrokers(t, b), t.Context()
+		x.create(control.PresetStream, control.LogSpec{})
+		c := x.Connect()
+		wantLost := func(want int) {
+			t.Helper()
+			listed := must(client.Internal.CursorsWithLag(ctx, c, "s"))(t)[0].Lost
+			shown, gauge := consumersOf(t, x.api).Items[0].Lost, x.metricSum("margay_cursor_lost_records{")
+			if int(listed) != want || int(shown) != want || int(gauge) != want {
+				t.Errorf("the cursor has lost %d records, the consumer %d and the gauge %v; want %d", listed, shown, gauge, want)
+			}
+		}
+		sub := must(c.Subscribe(ctx, "s", client.Durable("device"), client.KeyExact("mine"), client.ManualCommit()))(t)
+		publishSized(t, c, 7)
+		time.Sleep(5 * time.Second) // for the subscription to pass them
+		must(c.Trim(ctx, "s", client.TrimBeforeOffset(0, 7)))(t)
+		x.wantNoCondition()
+		wantLost(0)
+
+		sub.Close() // nothing is written, so the shard is not examined again
+		x.wantCondition(control.ConditionRecordsLost, "up to 7 records")
+		wantLost(7)
+	})
 }
 
 func TestFullQueueIsNamedOnceAndAlsoByTheNextLeader(t *testing.T) {

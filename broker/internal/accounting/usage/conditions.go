@@ -58,7 +58,7 @@ func (m *Meter) conditionsOf(s *host.Shard) (log string, all []brokerapi.Conditi
 	if !found {
 		return "", nil
 	}
-	all = s.Conditions()
+	all = s.Conditions(func(cursor string) bool { return m.isReading(s.Ref, cursor) })
 	if reason := m.Quotas.Refusing(l.Name); reason != "" {
 		all = append(all, brokerapi.Condition{Name: control.ConditionQuota, Reason: reason})
 	}

@@ -56,7 +56,7 @@ func NewCollector(m *Meter, access func() *brokerapi.Access) *Collector {
 		keys:       desc("margay_log_keys", "Keys in the cache shards that this broker leads."),
 		groups:     desc("margay_log_groups", "Consumer groups of a log. Each broker that leads one of its shards counts all of them."),
 		lag:        desc("margay_cursor_lag_records", "Records that a durable subscription has not committed, in the shards that this broker leads.", "cursor"),
-		lost:       desc("margay_cursor_lost_records", "Records of a stream that retention or a trim has deleted before a durable subscription read them. They count until its cursor passes them.", "cursor"),
+		lost:       desc("margay_cursor_lost_records", "Records of a stream that retention or a trim has deleted after the cursor of a processor, or of a durable subscription that is not open. It has lost up to so many.", "cursor"),
 		unattended: desc("margay_processor_unattended_records", "Unprocessed records in the shards on which no member has worked for 15 s. The log is the processor's input.", "processor"),
 		conditions: desc("margay_log_condition", "Shards that refuse requests, or have lost records, for the named reason.", "condition"),
 		counters: [...]*prometheus.Desc{

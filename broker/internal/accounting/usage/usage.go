@@ -8,6 +8,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -83,6 +84,9 @@ func (m *Meter) measure(ctx context.Context, shards []*host.Shard) []brokerapi.S
 			for i := range u.Consumers {
 				if c := &u.Consumers[i]; c.Kind == control.ConsumerSubscription {
 					c.Active = c.Active || m.Held(s.Ref, c.Name)
+					if c.Lost > 0 && m.isReading(s.Ref, c.Name) {
+						c.Lost = 0
+					}
 				}
 			}
 			mu.Lock()
@@ -92,6 +96,13 @@ func (m *Meter) measure(ctx context.Context, shards []*host.Shard) []brokerapi.S
 	}
 	wg.Wait()
 	return all
+}
+
+// isReading reports whether an open subscription has the cursor, so that a cursor below the start shows no loss.
+// The subscription may have read far beyond its last commit. If it is overtaken, it fails and releases the cursor,
+// unless it has asked to skip. A processor's cursor is only a copy, which it opens even while it is blocked.
+func (m *Meter) isReading(shard host.Ref, cursor string) bool {
+	return !strings.HasPrefix(cursor, control.ProcessorCursorPrefix) && m.Held(shard, cursor)
 }
 
 // truncate leaves at most limit consumers. It removes them from the shards that have the most, so

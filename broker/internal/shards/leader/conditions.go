@@ -36,10 +36,17 @@ type refusal struct {
 
 // examination holds the conditions that only the loop can find, and the state in which it looked for them.
 type examination struct {
-	found    []brokerapi.Condition
-	mark     uint64
-	start    uint64
-	settings *control.Log
+	whyFull   string            // empty unless a queue refuses pushes
+	overtaken []overtakenCursor // by name; a subscription may hold them
+	mark      uint64
+	start     uint64
+	settings  *control.Log
+}
+
+// overtakenCursor is a cursor below the start of a stream.
+type overtakenCursor struct {
+	name    string
+	deleted uint64 // records between the cursor and the start
 }
 
 // noteRefusal remembers a response that says that a count is at its limit. err may be nil.
@@ -63,7 +70,7 @@ func (s *Shard) NeedsExamination() bool {
 	switch {
 	case last.mark == v.Mark && last.settings == settings:
 		return false
-	case len(last.found) > 0:
+	case last.whyFull != "", len(last.overtaken) > 0:
 		return true
 	case s.cfg.KeepUnsettled:
 		return settings.MaxBytes > 0
@@ -73,29 +80,26 @@ func (s *Shard) NeedsExamination() bool {
 }
 
 // Examine waits for the shard's loop to update the conditions. After an error, the previous ones remain.
-func (s *Shard) Examine(ctx context.Context) error { return s.Ask(ctx, s.examine) }
+func (s *Shard) Examine(ctx context.Context) error {
+	return s.Ask(ctx, func(c *shard.Core) { s.examine(c, shard.UnknownBytes) })
+}
 
-// examine runs on the loop.
-func (s *Shard) examine(c *shard.Core) {
+// examine runs on the loop. maxUnsettled is the argument of [shard.Core.WhyFull].
+func (s *Shard) examine(c *shard.Core, maxUnsettled int64) {
 	v := c.View()
-	e := &examination{mark: v.Mark, start: v.Start.Offset, settings: s.describer.Settings.Load()}
-	if reason := c.WhyFull(); reason != "" {
-		e.found = append(e.found, brokerapi.Condition{Name: control.ConditionQueueFull, Reason: reason})
-	}
+	e := &examination{whyFull: c.WhyFull(maxUnsettled), mark: v.Mark, start: v.Start.Offset, settings: s.describer.Settings.Load()}
 	for _, x := range c.Cursors() {
 		if lost := s.lostBy(&v, x.Offset); lost > 0 {
-			reason := fmt.Sprintf("retention or a trim has deleted %d records of shard %d before cursor %q read them: "+
-				"`margay lag` lists all such readers, and `margay stream cursor-skip-lost` lets one continue", lost, s.Ref.Shard, x.Name)
-			e.found = append(e.found, brokerapi.Condition{Name: control.ConditionRecordsLost, Reason: reason})
-			break
+			e.overtaken = append(e.overtaken, overtakenCursor{x.Name, lost})
 		}
 	}
 	s.conditions.examined.Store(e)
 }
 
 // Conditions returns the lasting states in which the shard refuses requests, or has lost records. It does not wait
-// for the loop. [Shard.Examine] and [Shard.Usage] update those that depend on it.
-func (s *Shard) Conditions() (all []brokerapi.Condition) {
+// for the loop. [Shard.Examine] and [Shard.Usage] update those that depend on it. A cursor for which isReading
+// returns true has lost nothing.
+func (s *Shard) Conditions(isReading func(cursor string) bool) (all []brokerapi.Condition) {
 	w, v, now := &s.conditions, s.view.Load(), s.Now()
 	add := func(name, format string, args ...any) {
 		all = append(all, brokerapi.Condition{Name: name, Reason: fmt.Sprintf(format, args...)})
@@ -128,8 +132,19 @@ func (s *Shard) Conditions() (all []brokerapi.Condition) {
 				"check with `margay shard list` that shard 0 is served", s.Ref.Shard)
 		}
 	}
-	if e := w.examined.Load(); e != nil {
-		all = append(all, e.found...)
+	e := w.examined.Load()
+	if e == nil {
+		return all
+	}
+	if e.whyFull != "" {
+		add(control.ConditionQueueFull, "%s", e.whyFull)
+	}
+	for _, x := range e.overtaken {
+		if !isReading(x.name) {
+			add(control.ConditionRecordsLost, "retention or a trim has deleted up to %d records of shard %d before cursor %q read them: "+
+				"`margay lag` lists all such readers, and `margay stream cursor-skip-lost` lets one continue", x.deleted, s.Ref.Shard, x.name)
+			break
+		}
 	}
 	return all
 }

@@ -10,6 +10,7 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -19,12 +20,18 @@ const (
 	countPage  = 1024
 )
 
+// lagSource is the part of [shard.Core] that a [lagCount] reads.
+type lagSource interface {
+	Cursors() []shard.Cursor
+	Relocated(from uint64, limit int) (shard.RelocatedPage, *code.Error)
+}
+
 // lagCount measures the readers of a shard, on its loop. A reader below the start of a cache or a queue still gets
 // the records that compaction has relocated. Readers are measured in descending order, so that one pass over those
 // records serves them all.
 type lagCount struct {
 	shard *Shard
-	core  *shard.Core
+	core  lagSource
 	view  shard.View
 	holes *wire.Holes
 
@@ -51,6 +58,13 @@ func (l *lagCount) ofCursors(now int64) (all []brokerapi.ConsumerUsage) {
 		all = append(all, u)
 	}
 	return all
+}
+
+// unopened measures a subscription that has not opened an added shard yet. It must be the last measurement.
+// Most shards have no such reader, so it visits only one more page of relocated records, and bounds the rest.
+func (l *lagCount) unopened() brokerapi.ConsumerUsage {
+	l.budget = min(l.budget, countPage)
+	return l.at(0)
 }
 
 // at measures a subscription at an offset, which must not exceed that of an earlier call.

@@ -49,7 +49,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 			readers := s.newLagCount(c, holes)
 			u.Consumers = append(readers.ofCursors(s.Now()), groupsOf(c)...)
 			if added {
-				u.Unopened = new(readers.at(0))
+				u.Unopened = new(readers.unopened())
 				u.Adopts = s.cfg.KeepUnsettled
 			}
 			u.Progress = true
@@ -57,7 +57,11 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 				addQueueFigures(&u, c)
 			}
 		})
-		s.examine(c)
+		maxUnsettled := shard.UnknownBytes
+		if !v.Tiered() && c.View().Mark == v.Mark { // LiveBytes has just counted them
+			maxUnsettled = u.LiveBytes
+		}
+		s.examine(c, maxUnsettled)
 	})
 	if err != nil {
 		return brokerapi.ShardUsage{}, err // the loop may still write to u

@@ -242,7 +242,7 @@ func (a *app) delayedLagRow(x control.ConsumerLag) []any {
 func (a *app) warnOfLosses(consumers []control.ConsumerLag) {
 	for _, x := range consumers {
 		if x.Lost > 0 && a.Format() != output.JSON {
-			a.Warn("%s of %s has lost %s: retention or a trim deleted them before they were read",
+			a.Warn("%s of %s has lost up to %s: retention or a trim deleted them before they were read",
 				x.Name, a.Conn.Shown(x.Log), human.Count(int(x.Lost), "record"))
 		}
 	}

@@ -136,7 +136,7 @@ func (a *app) listCursors(ctx context.Context, c *client.Client, full string) er
 	for _, x := range all {
 		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, x.Lag, x.Lost, x.Held, x.Updated.UTC()}
 		if x.Lost > 0 {
-			a.Warn("%s has lost %s of shard %d to retention or a trim", x.Name, human.Count(int(x.Lost), "record"), x.Shard)
+			a.Warn("%s has lost up to %s of shard %d to retention or a trim", x.Name, human.Count(int(x.Lost), "record"), x.Shard)
 		}
 		held := "-"
 		if v.Held {

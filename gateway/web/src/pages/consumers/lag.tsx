@@ -24,12 +24,15 @@ export function Lag({ consumer: c }: { consumer: Consumer }) {
   return <Figure of={c} value={c.lag} upperBound={c.lag_is_upper_bound} format={count} />;
 }
 
-/** Marks the records that were deleted before a consumer had read them. Its lag leaves them out. */
+/**
+ * Marks the records that were deleted before a consumer had read them. Its lag leaves them out.
+ * The figure is an upper bound, because a filter may not have selected them.
+ */
 export function Lost({ records }: { records?: number }) {
   if (!records) return null;
   return (
     <span class="chip bad" title="Deleted by retention or a trim before they were read">
-      {count(records)} lost
+      up to {count(records)} lost
     </span>
   );
 }
