@@ -35,6 +35,7 @@ type crowdedNode struct {
 	verdict string
 
 	processors map[string]*brokerapi.ProcessorUsage // by the full name of their cache
+	conditions []brokerapi.Condition                // those of every shard
 }
 
 // newCrowdedNode creates five queues, the given number of streams, and the further logs, by their full names.
@@ -100,6 +101,7 @@ func (n *crowdedNode) measure(_ context.Context, order brokerapi.MeasureOrder) *
 		readers := []brokerapi.ConsumerUsage{{Name: "g", Kind: control.ConsumerGroup, Lag: extra}}
 		m.Shards = append(m.Shards, brokerapi.ShardUsage{
 			Shard: control.ShardRef{Log: l.ID}, Bytes: n.bytes + extra, Consumers: readers, Processor: n.processors[l.Name],
+			Conditions: n.conditions,
 		})
 	}
 	n.examined += len(m.Shards)
@@ -307,6 +309,43 @@ func TestOnlyLaterPagesReuseARanking(t *testing.T) {
 			page := n.findLogs(step.bearer, step.query)
 			if got := *page.Items[0].Usage.Bytes; got != step.wantBytes || page.Total != step.wantTotal {
 				t.Errorf("step %d shows %d logs as of step %d", i, page.Total, got)
+			}
+		}
+	})
+}
+
+func TestConditionsNameOnlyTheConsumersThatAKeyMaySee(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newCrowdedNode(t, 1)
+		n.conditions = []brokerapi.Condition{
+			{Name: control.ConditionQueueFull, Reason: "group1"},
+			{Name: control.ConditionLimitReached, Reason: "group2"},
+			{Name: control.ConditionRecordsLost, Reason: "cursor"},
+			{Name: control.ConditionMaxKeys, Reason: "keys"},
+		}
+		time.Sleep(time.Minute) // so that the first measurement is not reused
+		for _, tt := range []struct {
+			action token.Action
+			want   []string
+		}{
+			{token.Read, []string{"keys"}},
+			{token.Subscribe, []string{"cursor", "keys"}},
+			{token.Consume, []string{"group1", "group2", "keys"}},
+			{token.Manage, []string{"group1", "group2", "cursor", "keys"}},
+		} {
+			grants := []token.Grant{{Actions: []token.Action{tt.action}, Resource: "acme/prod/*"}}
+			bearer := value(n.IssueToken("test", "acme", grants, time.Hour))
+			for _, sort := range []string{"name", "bytes"} {
+				var shown []string
+				conditions := n.findLogs(bearer, "usage=true&sort="+sort).Items[0].Usage.Conditions
+				for i, c := range conditions {
+					if c.Reason == n.conditions[i].Reason {
+						shown = append(shown, c.Reason)
+					}
+				}
+				if len(conditions) != len(n.conditions) || !slices.Equal(shown, tt.want) {
+					t.Errorf("by %s, a key with %s sees %+v", sort, tt.action, conditions)
+				}
 			}
 		}
 	})

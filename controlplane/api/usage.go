@@ -84,8 +84,32 @@ func (a *API) measureLogs(ctx context.Context, q catalog.Query, w catalog.Window
 		if !maySeeUsage(claims, logs[i].Log) {
 			logs[i].Usage = nil // before any sorting, which would reveal it
 		}
+		if u := logs[i].Usage; u != nil {
+			hideConsumers(claims, logs[i].Log, u.Conditions)
+		}
 	}
 	return logs, total
+}
+
+// hideConsumers replaces each reason that may name or count consumers which the token may not see. The status
+// has the same reasons, but is only for operators.
+func hideConsumers(claims *token.Claims, log string, conditions []control.LogCondition) {
+	for i := range conditions {
+		var kind, reason string
+		switch conditions[i].Name {
+		case control.ConditionQueueFull:
+			kind, reason = control.ConsumerGroup, "the queue is full: it has reached max_bytes"
+		case control.ConditionLimitReached:
+			kind, reason = control.ConsumerGroup, "a request has just been refused, because a count is at its limit"
+		case control.ConditionRecordsLost:
+			kind, reason = control.ConsumerSubscription, "retention or a trim has passed the cursor of a durable subscription"
+		default:
+			continue
+		}
+		if !maySeeConsumers(claims, log, kind) {
+			conditions[i].Reason = reason + "; a key with the manage grant sees the details"
+		}
+	}
 }
 
 // maySeeConsumers reports whether the token may see a log's consumers of a kind, or of some kind if
