@@ -24,6 +24,12 @@ import (
 // unreachable one takes no time from the others.
 const queuesPerSchedulePage = 32
 
+type listSchedulesInput struct {
+	NamespaceInput
+	PageInput
+	Warnings bool `query:"warnings" doc:"Also warn of a schedule that no group selects"`
+}
+
 // scheduleListing is a request for the schedules of one queue, and its result.
 type scheduleListing struct {
 	Queue   string                 // full name
@@ -39,7 +45,7 @@ func (d dataRoutes) registerSchedules() {
 		OperationID: "list-all-schedules", Method: http.MethodGet, Path: namespacePath + "/schedules", Tags: []string{"queues"},
 		Metadata: onOwnSchedules(), Summary: "List the schedules of all queues",
 		Description: "Returns those that the token may see, in order of queue and name, without their values and headers.",
-	}, func(ctx context.Context, in *listInput) (*payload[control.SchedulePage], error) {
+	}, func(ctx context.Context, in *listSchedulesInput) (*payload[control.SchedulePage], error) {
 		listings, next, err := d.scheduleListings(ctx, in)
 		if err != nil {
 			return nil, err
@@ -50,7 +56,7 @@ func (d dataRoutes) registerSchedules() {
 			err = d.withClient(ctx, []token.Grant{grant}, func(ctx context.Context, c *client.Client) error {
 				var reads sync.WaitGroup
 				for i := range listings {
-					reads.Go(func() { listings[i].Err = d.readSchedules(ctx, c, &listings[i], in.Limit) })
+					reads.Go(func() { listings[i].Err = d.readSchedules(ctx, c, &listings[i], in) })
 				}
 				reads.Wait()
 				return nil
@@ -62,7 +68,7 @@ func (d dataRoutes) registerSchedules() {
 
 // scheduleListings returns the queues of a page, and the cursor after them if more follow. A cursor is
 // QUEUE after a whole queue, and QUEUE/SCHEDULE within one.
-func (d dataRoutes) scheduleListings(ctx context.Context, in *listInput) (listings []scheduleListing, next string, _ error) {
+func (d dataRoutes) scheduleListings(ctx context.Context, in *listSchedulesInput) (listings []scheduleListing, next string, _ error) {
 	queue, schedule, within := strings.Cut(in.Cursor, "/")
 	if in.Cursor != "" && (!control.ValidName(queue) || (within && !control.ValidName(schedule))) {
 		return nil, "", errInvalidCursor()
@@ -99,8 +105,8 @@ func visibleSchedules(claims *token.Claims, queue string) (_ scheduleListing, al
 	return scheduleListing{Queue: queue, Visible: visible}, all || claims.Allows(token.Publish, queue)
 }
 
-// readSchedules adds at most limit schedules to the listing.
-func (d dataRoutes) readSchedules(ctx context.Context, c *client.Client, listing *scheduleListing, limit int) error {
+// readSchedules adds at most in.Limit schedules to the listing.
+func (d dataRoutes) readSchedules(ctx context.Context, c *client.Client, listing *scheduleListing, in *listSchedulesInput) error {
 	queue := c.Queue(listing.Queue)
 	warningOf := client.Internal.ScheduleWarnings(ctx, queue)
 	for x, err := range queue.Schedules(ctx, listing.After) {
@@ -110,13 +116,17 @@ func (d dataRoutes) readSchedules(ctx context.Context, c *client.Client, listing
 		if !listing.Visible(x.Name) {
 			continue
 		}
+		var unselected string
+		if in.Warnings {
+			unselected = warningOf(x.Name)
+		}
 		cfg := &x.Config
 		listing.Schedules = append(listing.Schedules, control.ScheduleSummary{
 			Name: x.Name, Cron: cfg.Cron, Zone: cfg.Zone, Every: control.Duration(cfg.Every), TTL: control.Duration(cfg.TTL), Priority: cfg.Priority,
 			Paused: x.Paused, Next: x.Next.UTC(), Last: x.Last.UTC(), Ticks: x.Ticks, Problem: x.Problem,
-			Warning: cmp.Or(warningOf(x.Name), d.cfg.DataPlane.ScheduleRules().Warning(cfg.Cron)),
+			Warning: cmp.Or(unselected, d.cfg.DataPlane.ScheduleRules().Warning(cfg.Cron)),
 		})
-		if len(listing.Schedules) == limit {
+		if len(listing.Schedules) == in.Limit {
 			break
 		}
 	}

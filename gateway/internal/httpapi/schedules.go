@@ -29,8 +29,19 @@ type SchedulePath struct {
 	Schedule string `path:"schedule" doc:"Name of the schedule" example:"nightly"`
 }
 
+// ScheduleWarningsQuery asks for the warnings that cost a further request to a broker.
+type ScheduleWarningsQuery struct {
+	Warnings bool `query:"warnings" doc:"Also warn of a schedule that no group selects"`
+}
+
+type getScheduleInput struct {
+	SchedulePath
+	ScheduleWarningsQuery
+}
+
 type listSchedulesInput struct {
 	LogPath
+	ScheduleWarningsQuery
 	Limit  int    `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"Most schedules to return"`
 	Cursor string `query:"cursor" doc:"The next of the previous page"`
 }
@@ -65,7 +76,7 @@ type schedule struct {
 	Last    time.Time `json:"last,omitzero" doc:"The latest tick that was pushed"`
 	Ticks   uint64    `json:"ticks" doc:"Ticks pushed so far, without manual runs"`
 	Problem string    `json:"problem,omitempty" doc:"Why ticks cannot be pushed"`
-	Warning string    `json:"warning,omitempty" doc:"Present in the response to a GET if no group selects the schedule's messages"`
+	Warning string    `json:"warning,omitempty" doc:"Present in the response to a GET with warnings=true if no group selects the schedule's messages"`
 
 	Withheld bool `json:"withheld,omitempty" doc:"The value and the headers are left out, because the credential may not read the messages"`
 }
@@ -249,20 +260,24 @@ func listSchedules(ctx context.Context, c *call, in *listSchedulesInput) error {
 			break
 		}
 		v := viewSchedule(&x)
-		v.Warning = warningOf(x.Name)
+		if in.Warnings {
+			v.Warning = warningOf(x.Name)
+		}
 		list.Items = append(list.Items, v)
 		size += sizeOf(x.Name, x.Config.Value, x.Config.Headers)
 	}
 	return c.ok(list)
 }
 
-func getSchedule(ctx context.Context, c *call, in *SchedulePath) error {
+func getSchedule(ctx context.Context, c *call, in *getScheduleInput) error {
 	x, err := c.schedule(in.Schedule).Info(ctx)
 	if err != nil {
 		return err
 	}
 	v := viewSchedule(&x)
-	v.Warning = client.Internal.ScheduleWarnings(ctx, c.session.queue(c.log))(x.Name)
+	if in.Warnings {
+		v.Warning = client.Internal.ScheduleWarnings(ctx, c.session.queue(c.log))(x.Name)
+	}
 	return c.ok(v)
 }
 

@@ -2,7 +2,10 @@
 
 package httpapi
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 func TestSchedules(t *testing.T) { simulate(t, testSchedules) }
 
@@ -105,6 +108,32 @@ func testListOfAllSchedulesContinuesWithinAQueue(t *testing.T) {
 		t.Errorf("the pages are %+v and %+v", first, second)
 	}
 	f.want(400, "GET /schedules?cursor=q/", "")
+}
+
+func TestScheduleHasAWarningOnlyOnRequest(t *testing.T) {
+	simulate(t, testScheduleHasAWarningOnlyOnRequest)
+}
+
+func testScheduleHasAWarningOnlyOnRequest(t *testing.T) {
+	f := start(t, Config{})
+	for i := range 20 { // more than the first page
+		group := fmt.Sprintf(`{"name":"g%02d","settings":{"filter":{"keys":["s%02[1]d"]}}}`, i)
+		f.want(201, "POST /queues/q/groups", group, "Content-Type", jsonType)
+	}
+	for _, name := range []string{"s00", "s19", "stray"} {
+		f.want(200, "PUT /queues/q/schedules/"+name, `{"every":"1h"}`)
+	}
+	for query, wanted := range map[string]bool{"": false, "?warnings=true": true} {
+		all := []schedule{parse[schedule](f.want(200, "GET /queues/q/schedules/stray"+query, "").body)}
+		for _, route := range []string{"GET /queues/q/schedules", "GET /schedules"} {
+			all = append(all, parse[scheduleList](f.want(200, route+query, "").body).Items...)
+		}
+		for _, s := range all {
+			if (s.Warning != "") != (wanted && s.Name == "stray") || len(all) != 7 {
+				t.Errorf("with the query %q, %s has the warning %q, among %d", query, s.Name, s.Warning, len(all))
+			}
+		}
+	}
 }
 
 func TestPublisherOnlyDeclaresAndRunsASchedule(t *testing.T) {

@@ -147,7 +147,8 @@ test("warns of a schedule that no group selects, and shows its run", async () =>
   await ui.go("schedules");
   await ui.rows("All schedules").getByText(warning).waitFor();
   await margay.run("group create reports all");
-  assert.equal((await margay.read(`${base}/queues/reports/schedules/nightly`)).warning, undefined);
+  const nightly = await margay.read(`${base}/queues/reports/schedules/nightly?warnings=true`);
+  assert.equal(nightly.warning, undefined);
 });
 
 test("records the deletion of a key without the key, and says what is not recorded", async () => {
@@ -296,8 +297,8 @@ test("shows the records that a trim has taken from a subscription", async () => 
   await margay.run("sub trimmed --durable away --from earliest --count 1");
   await margay.api("POST", `${base}/streams/trimmed/trim?before=latest`);
   await ui.go("consumers");
-  await ui.cell(ui.rows("All consumers").filter({ hasText: "away" }), "3 lost");
+  await ui.cell(ui.rows("All consumers").filter({ hasText: "away" }), "up to 3 lost");
   await ui.follow("away");
-  await ui.cell(ui.rows("Durable subscriptions"), "3 lost");
+  await ui.cell(ui.rows("Durable subscriptions"), "up to 3 lost");
   await ui.see(/^Records lost.*cursor-skip-lost/);
 });

@@ -1384,7 +1384,7 @@ export interface GatewaySchedule {
    */
   value?: unknown;
   /**
-   * Present in the response to a GET if no group selects the schedule's messages
+   * Present in the response to a GET with warnings=true if no group selects the schedule's messages
    */
   warning?: string;
   /**

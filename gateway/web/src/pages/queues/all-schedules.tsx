@@ -38,7 +38,7 @@ async function readRows(position: string, signal: AbortSignal): Promise<Schedule
       const limit = pageSize - rows.items.length;
       if (limit === 0 || performance.now() > end)
         return { ...rows, next: `${scope} ${cursor ?? ""}` };
-      const page = await readScope(scope, { limit, cursor }, signal);
+      const page = await readScope(scope, { limit, cursor, warnings: true }, signal);
       const inFull = <T extends { queue: string }>(x: T) => ({
         ...x,
         queue: `${scope}/${x.queue}`,

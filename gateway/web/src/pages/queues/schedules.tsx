@@ -183,7 +183,7 @@ function Timetable({ log, schedule: s }: { log: Log; schedule: Schedule }) {
 }
 
 export function Schedules({ log }: { log: Log }) {
-  const schedules = usePages<Schedule>(schedulesPath(log), 4000);
+  const schedules = usePages<Schedule>(`${schedulesPath(log)}?warnings=true`, 4000);
   const mayRun = may(log, "publish");
   return (
     <Card title="Schedules" tools={mayChange(log) && <Create log={log} />}>
