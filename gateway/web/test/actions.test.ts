@@ -286,7 +286,7 @@ test("reports an invalid field once, by its label", async () => {
   await open("delays", "groups");
   await ui.button("Push").click();
   await ui.submit({ Delay: "soon" });
-  assert.match(await dialog().getByRole("alert").innerText(), /^Delay: duration "soon"[^\n]*$/);
+  assert.match(await dialog().getByRole("alert").innerText(), /^Error: Delay: duration "soon"[^\n]*$/);
 });
 
 test("says that a job has started since it was listed", async () => {
@@ -297,7 +297,7 @@ test("says that a job has started since it was listed", async () => {
   await margay.api("POST", `${queue}/groups/g/receive`);
   await ui.submit();
   const text = await dialog().getByRole("alert").innerText();
-  assert.equal(text, "Job 0/0 is unchanged: a worker has it now");
+  assert.equal(text, "Error: job 0/0 is unchanged: a worker has it now");
 });
 
 test("says that a queue's groups and schedules are deleted with it", async () => {
