@@ -18,16 +18,27 @@ if ! { has helm && has docker-compose && has prometheus; }; then
   micromamba create -qy -p "$dir" --override-channels -c conda-forge \
     kubernetes-helm=4.2 docker-compose=5.5 prometheus=2.34
 fi
-if ! has promtool; then # conda-forge lacks it, and installing Debian's package would start a server
+# conda-forge lacks promtool, and Debian has version 3 only from forky on. That package needs only
+# libc 2.34, so it is unpacked with package lists of its own, which leaves the system's alone.
+if ! promtool --version 2>&1 | grep -q 'version [3-9]'; then
+  apt-get update -q
+  # shellcheck disable=SC2016 # apt expands it
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
+  if [ -z "$mirror" ]; then
+    echo "put promtool 3 or later on PATH: apt has no Debian mirror" >&2
+    exit 1
+  fi
   download=$(mktemp -d)
   trap 'rm -rf "$download"' EXIT
   cd "$download"
-  apt-get update -q
-  if apt-cache show promtool 2>/dev/null | grep -q '^Filename:'; then # a package of its own after Debian 12
-    apt-get download promtool
-  else
-    apt-get download prometheus
-  fi
+  mkdir -p lists/partial
+  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg target=Packages] $mirror forky main" >sources.list
+  forky() {
+    apt-get -q -o Dir::Etc::SourceList="$download/sources.list" -o Dir::Etc::SourceParts=- \
+      -o Dir::State::Lists="$download/lists" -o Dir::Cache="$download" "$@"
+  }
+  forky update
+  forky download promtool
   dpkg-deb -x ./*.deb .
   install -D usr/bin/promtool "$dir/bin/promtool"
 fi
