@@ -286,7 +286,10 @@ test("reports an invalid field once, by its label", async () => {
   await open("delays", "groups");
   await ui.button("Push").click();
   await ui.submit({ Delay: "soon" });
-  assert.match(await dialog().getByRole("alert").innerText(), /^Error: Delay: duration "soon"[^\n]*$/);
+  assert.match(
+    await dialog().getByRole("alert").innerText(),
+    /^Error: Delay: duration "soon"[^\n]*$/,
+  );
 });
 
 test("says that a job has started since it was listed", async () => {
