@@ -159,8 +159,7 @@ func (p prometheus) checkRuleSelectors() {
 			}
 			// Those of Kafka groups appear with the first group. The tests of the listener check them.
 			// Likewise for standbys, and the tests of the node.
-			if !strings.HasPrefix(selector, "margay_kafka_group") && !strings.Contains(selector, "_standby_") &&
-				!strings.Contains(selector, "margay-processor") { // its cursor appears with the first processor
+			if !strings.HasPrefix(selector, "margay_kafka_group") && !strings.Contains(selector, "_standby_") {
 				p.awaitData(selector)
 			}
 		}
