@@ -237,7 +237,7 @@ func TestOpenSubscriptionWithAnOldCursorHasLostNothing(t *testing.T) {
 		wantLost := func(want int) {
 			t.Helper()
 			listed := must(client.Internal.CursorsWithLag(ctx, c, "s"))(t)[0].Lost
-			shown, gauge := consumersOf(t, x.api).Items[0].Lost, x.metricSum("margay_cursor_lost_records{")
+			shown, gauge := consumersOf(t, x.api).Items[0].Lost, x.metricSum(`margay_cursor_lost_records{cursor="device"`)
 			if int(listed) != want || int(shown) != want || int(gauge) != want {
 				t.Errorf("the cursor has lost %d records, the consumer %d and the gauge %v; want %d", listed, shown, gauge, want)
 			}

@@ -83,8 +83,8 @@ func (l *lagCount) at(offset uint64) brokerapi.ConsumerUsage {
 // countFrom extends the count of relocated records down to an offset.
 func (l *lagCount) countFrom(offset uint64) {
 	for next := offset; next < l.from; {
-		page, notIndexed := l.core.Relocated(next, int(min(l.from-next, countPage)))
-		if notIndexed != nil || l.budget <= 0 {
+		page, ok := l.pageAt(next)
+		if !ok {
 			l.relocated += l.holes.Outside(next, l.from)
 			l.isBound = true
 			break
@@ -98,6 +98,15 @@ func (l *lagCount) countFrom(offset uint64) {
 		next = page.Until
 	}
 	l.from = min(l.from, offset)
+}
+
+// pageAt returns uncounted records from an offset on, or false if the budget is used up or they are not indexed.
+func (l *lagCount) pageAt(offset uint64) (shard.RelocatedPage, bool) {
+	if l.budget <= 0 {
+		return shard.RelocatedPage{}, false
+	}
+	page, notIndexed := l.core.Relocated(offset, int(min(l.from-offset, countPage)))
+	return page, notIndexed == nil
 }
 
 // lostBy counts the deleted records that a reader at an offset has missed. Caches and queues delete only the
