@@ -129,7 +129,7 @@ func (q queueGroup) state(ctx context.Context, shard int, exact bool) (*wire.Gro
 // It waits out a queue's announcement of more shards. Shard 0 then applies a command without confirming it, and
 // the client's retry would find nothing left to do, although the announced shards may lack the result.
 func (q queueGroup) states(ctx context.Context) ([]*wire.GroupInfo, *errcode.Error) {
-	if q.topic.NextShards != 0 && q.topic.Keep == control.KeepUnsettled {
+	if t := q.topic; t.Log != nil && t.NextShards != 0 && t.Keep == control.KeepUnsettled { // a deleted topic has no log
 		return nil, q.refusal(0, code.New(code.Unavailable, "the queue is getting more shards"))
 	}
 	states := make([]*wire.GroupInfo, len(q.topic.Routes))
