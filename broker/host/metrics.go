@@ -36,6 +36,6 @@ func (h *Host) newMetrics(on meter.Set) *metrics {
 		shipped:     on.Counter("margay_replication_sent_bytes_total", "Bytes of batches sent to followers."),
 		openSeconds: on.Histogram("margay_shard_open_seconds", "Time taken to open a shard, including failed attempts.", prometheus.ExponentialBuckets(1e-3, 4, 9)),
 		unknown:     on.Gauge("margay_unknown_shards", "Shard directories that the catalog does not know; they are kept."),
-		shards:      on.Gauges("margay_shards", "Shards that this broker leads or holds a faulty copy of, by state.", "state", stateNames[:]...),
+		shards:      on.Gauges("margay_shards", "Shards that this broker leads or holds a faulty replica of, by state.", "state", stateNames[:]...),
 	}
 }

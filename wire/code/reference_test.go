@@ -42,17 +42,16 @@ func reference() string {
 
 <!-- Generated from wire/code/table.go: go test ./code -update (in wire). -->
 
-Every error has a stable number and name, a class, a message and, where it helps, a time to wait, an address with
-a generation, and details. Programs act on class and code; the message is for people and may change.
+Every error has a code with a stable number and name, a class, and a message that may change. It may also have a time
+to wait, an address with a generation, and details.
 
-| class | the request was | what to do |
+| class | the request was | a retry |
 | --- | --- | --- |
 | refused | certainly not applied | may succeed later (after the given time) or elsewhere (at the given address) |
 | fatal | certainly not applied | fails again unchanged |
-| unknown | perhaps applied | ask, or send it again under the same producer and sequence |
+| unknown | perhaps applied | needs the same producer and sequence; or check the outcome first |
 
-The class below is the default of the code; an answer may carry another one when it knows more (a timeout before
-anything was sent is refused).
+An error's class may differ from its code's default below. For example, a timeout before anything was sent is refused.
 
 | number | name | class | meaning | remedy |
 | --- | --- | --- | --- | --- |
@@ -65,13 +64,11 @@ Details: earliest and latest (offsets that can be read, the latest exclusive), l
 resume at (an offset), limit (the bound that was exceeded), shard, index (of a record in its batch, or of an item in its list),
 subcode.
 
-A subcode marks one cause of a code. A REST response has its name in the field "subcode".
+A subcode marks one cause of a code, and has the number below. A REST response has its name in the field "subcode".
 
-| number | subcode |
-| --- | --- |
 `)
 	for s := Subcode(1); int(s) < len(subcodeNames); s++ {
-		fmt.Fprintf(&b, "| %d | `%s` |\n", s, s.Error())
+		fmt.Fprintf(&b, "%d. `%s`\n", s, s.Error())
 	}
 	return b.String()
 }

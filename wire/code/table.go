@@ -25,7 +25,7 @@ var table = [...]struct {
 	ShuttingDown:     {"shutting_down", ClassRefused, "The node is shutting down.", "connect to another node or try again later"},
 	Overloaded:       {"overloaded", ClassRefused, "A capacity limit of the node or a tenant quota is reached.", "slow down and try again after the given time"},
 	StorageFull:      {"storage_full", ClassRefused, "The disk is full, or the log has reached its size limit.", "free or add space, or raise the limit; writes resume automatically"},
-	Quarantined:      {"quarantined", ClassFatal, "The shard's data on this node is damaged and was taken out of service.", "run margay log verify on the node's data directory; margay log repair recovers the intact part of a shard's only copy"},
+	Quarantined:      {"quarantined", ClassFatal, "The shard's data on this node is damaged and was taken out of service.", "run margay log verify on the node's data directory; margay log repair recovers the intact part of a shard's only replica"},
 	OutOfRange:       {"out_of_range", ClassFatal, "The offset is not in the log: expired, or never written.", "start at an offset between earliest and latest in the details"},
 	Cut:              {"cut", ClassFatal, "The log was truncated before this position after a failure.", "resume at the offset in the details"},
 	OutOfOrder:       {"out_of_order", ClassFatal, "The producer sequence does not follow the last one.", "continue after the last sequence in the details"},

@@ -170,8 +170,9 @@ const metricsIntro = `# Metrics
 [scraping and alerts](../guide/monitoring.md#scrape-metrics), and the
 [control plane's metrics](cluster.md#metrics-of-the-control-plane).
 
-Labels take only the values listed below. Counters reset when the node starts. In each metric, a
-broker gives up to 1000 logs, groups or cursors their own series. The rest share one with empty names.
+A metric whose name ends in ` + "`_total`" + ` is a counter, which resets when the node starts. Any other is a gauge,
+unless it is marked as a histogram. A label takes only the values listed below, or else holds a name.
+In each metric, a broker gives up to 1000 logs, groups or cursors their own series. The rest share one with empty names.
 
 | Metrics | Have their own series |
 | --- | --- |
@@ -194,7 +195,7 @@ func metricsPage(t *testing.T, families []*family) string {
 		}
 	}
 	for _, c := range chapters {
-		fmt.Fprintf(&b, "\n## %s\n\n| name | type | labels | what it is |\n| --- | --- | --- | --- |\n", c.title)
+		fmt.Fprintf(&b, "\n## %s\n\n| name | labels | what it is |\n| --- | --- | --- |\n", c.title)
 		words := strings.Fields(c.words)
 		for _, f := range families {
 			word, _, _ := strings.Cut(strings.TrimPrefix(f.name, "margay_"), "_")
@@ -202,7 +203,7 @@ func metricsPage(t *testing.T, families []*family) string {
 				continue
 			}
 			delete(left, f.name)
-			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", f.name, f.typ, f.labelText(), f.help)
+			fmt.Fprintf(&b, "| %s | %s | %s |\n", f.nameText(), f.labelText(), f.help)
 		}
 	}
 	for name := range left {
@@ -211,16 +212,23 @@ func metricsPage(t *testing.T, families []*family) string {
 	return b.String()
 }
 
-// labelText lists the labels with their values, except for histogram buckets and versions.
+// nameText returns the name, and the type unless the name implies it. TestMetricsFollowConventions
+// checks that exactly the counters end in _total.
+func (f *family) nameText() string {
+	if f.typ == "counter" || f.typ == "gauge" {
+		return "`" + f.name + "`"
+	}
+	return "`" + f.name + "` (" + f.typ + ")"
+}
+
+// labelText lists the labels with their values, except for histogram buckets, versions and names.
 func (f *family) labelText() string {
 	var out []string
 	for _, l := range slices.Sorted(maps.Keys(f.labels)) {
 		switch l {
 		case "le":
-		case "version":
-			out = append(out, "`version`")
-		case "log", "group", "cursor", "processor":
-			out = append(out, "`"+l+"`: its name")
+		case "version", "log", "group", "cursor", "processor", "condition", "kafka_name":
+			out = append(out, "`"+l+"`")
 		case "scope":
 			return "`quota`: the limit; `scope`: its tenant or log"
 		case "code":

@@ -17,7 +17,7 @@ import (
 
 var update = flag.Bool("update", false, "regenerate docs/reference/cli.md")
 
-// The reference page lists the commands with their usage lines and summaries.
+// The reference page has the rules that all commands share, and lists the top-level commands by task.
 func TestReferencePage(t *testing.T) {
 	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	name := filepath.Join("..", "..", "..", "docs", "reference", "cli.md")
@@ -39,19 +39,14 @@ func TestReferencePage(t *testing.T) {
 func referencePage(root *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString("# The command line\n\n<!-- Generated from the commands: go test ./internal/cli -run TestReferencePage -update (in cmd). -->\n\n")
-	b.WriteString("This page lists the commands. `margay COMMAND --help` gives their flags, defaults and examples.\n")
+	b.WriteString("`margay COMMAND --help` gives a command's subcommands, flags, defaults and examples.\n")
 	fence(&b, root.Long)
 	b.WriteString("\nFlags of every command:\n")
 	fence(&b, strings.TrimRight(root.PersistentFlags().FlagUsages(), "\n"))
 	b.WriteString("\n## Commands\n\n")
-	walk(root, func(cmd *cobra.Command) {
-		onlyGroups := cmd.HasSubCommands() && !cmd.HasAvailableLocalFlags()
-		if cmd == root || onlyGroups || !isListed(cmd) {
-			return
-		}
-		usage := strings.TrimSuffix(strings.TrimPrefix(cmd.UseLine(), "margay "), " [flags]")
-		fmt.Fprintf(&b, "- `%s`: %s\n", usage, cmd.Short)
-	})
+	for _, g := range helpGroups {
+		fmt.Fprintf(&b, "- **%s** `%s`\n", g.title, strings.Join(strings.Fields(g.commands), "`, `"))
+	}
 	return b.String()
 }
 

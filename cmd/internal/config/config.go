@@ -68,14 +68,14 @@ type Limits struct {
 // Storage configures the disk space, files and memory used for data.
 type Storage struct {
 	DiskReserve Size `yaml:"disk_reserve" default:"8MiB" min:"1MiB" doc:"Free disk space below which new records are refused; reads continue"`
-	LostLimit   Size `yaml:"lost_limit" default:"1GiB" min:"64KiB" doc:"Size at which lost/ accepts no more truncated tails, and separately no more whole copies; the affected replicas then wait. The rebuild of a damaged copy never waits"`
+	LostLimit   Size `yaml:"lost_limit" default:"1GiB" min:"64KiB" doc:"Size at which lost/ accepts no more truncated tails, and separately no more whole replicas; the affected replicas then wait. The rebuild of a damaged one never waits"`
 	JournalSize Size `yaml:"journal_size" default:"32MiB" max:"1GiB" doc:"Maximum size of the journal through which shards share flushes; 0 turns it off"`
 	FlushSlots  int  `yaml:"flush_slots" default:"16" min:"1" max:"1024" doc:"Maximum number of concurrent flushes (fsync) across all shards"`
 	SealedFiles int  `yaml:"sealed_files" default:"0" min:"0" max:"65536" doc:"Number of older segment files kept open for readers; 0 means an eighth of the file descriptor limit, up to 256"`
 	GroupMemory Size `yaml:"group_memory" default:"256MiB" min:"1MiB" doc:"Memory for the consumer groups of all shards; when it runs low, groups load fewer messages ahead"`
 	KeyMemory   Size `yaml:"key_memory" default:"1GiB" min:"1MiB" doc:"Memory budget for the key indexes of all shards, at about 120 bytes plus the key for each entry. At the limit, new keys are refused, as are reads by key from logs that keep all records"`
 
-	ScrubRate     Size     `yaml:"scrub_rate" default:"8MiB" doc:"Bytes per second that the scrub rereads to find damaged copies; 0 turns it off"`
+	ScrubRate     Size     `yaml:"scrub_rate" default:"8MiB" doc:"Bytes per second that the scrub rereads to find damaged replicas; 0 turns it off"`
 	ScrubInterval Duration `yaml:"scrub_interval" default:"1d" min:"100ms" doc:"Pause between two passes of the scrub; the first begins at most 10m after a start"`
 }
 

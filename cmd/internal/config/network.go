@@ -39,7 +39,7 @@ type Cluster struct {
 	Seeds            Endpoints   `yaml:"seeds" flag:"seeds" unset:"none" doc:"HOST or HOST:PORT of other joined nodes, for a node that knows none of their current addresses. The default port is that of cluster.control_listen"`
 	ControlListen    Address     `yaml:"control_listen" unset:"listen, port + 3" doc:"TCP address of a joined node's control plane, for clients and other nodes"`
 	ControlAdvertise Endpoint    `yaml:"control_advertise" unset:"host of advertise" doc:"HOST or HOST:PORT at which others reach cluster.control_listen"`
-	HealAfter        Duration    `yaml:"heal_after" default:"5m" min:"0s" max:"3650d" doc:"How long a joined node may be down or full before its copies are rebuilt on others; 0s means never. Set it on every node"`
+	HealAfter        Duration    `yaml:"heal_after" default:"5m" min:"0s" max:"3650d" doc:"How long a joined node may be down or full before its replicas are rebuilt on others; 0s means never. Set it on every node"`
 	RebalanceAfter   Duration    `yaml:"rebalance_after" default:"30s" min:"0s" max:"3650d" doc:"How long all joined nodes must have been up before an automatic rebalance; 0s means never. Set it on every node"`
 	MaxMoves         int         `yaml:"max_moves" default:"8" min:"1" max:"1024" doc:"Moves that one joined node takes part in at a time. Set it on every node"`
 	MaxFill          int         `yaml:"max_fill" default:"85" min:"20" max:"100" doc:"Percentage of a joined node's disk that automatic moves may fill. Set it on every node"`

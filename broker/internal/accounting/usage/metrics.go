@@ -50,7 +50,7 @@ func NewCollector(m *Meter, access func() *brokerapi.Access) *Collector {
 		quotas: prometheus.NewDesc("margay_quota_used_ratio",
 			"This broker's use of a limit, as a fraction of it. The sum over all brokers is the cluster's.", []string{"scope", "quota"}, nil),
 		names:      desc("margay_log_kafka_name_info", "1 for each log in margay_log_bytes whose Kafka topic has another name.", "kafka_name"),
-		bytes:      desc("margay_log_bytes", "Size of the segments of the shards that this broker leads. The sum over all brokers is one copy of the log."),
+		bytes:      desc("margay_log_bytes", "Size of the segments of the shards that this broker leads. The sum over all brokers counts each shard once."),
 		disk:       desc("margay_log_disk_bytes", "Size of the segments on this broker's disk, as leader or follower."),
 		records:    desc("margay_log_records", "Retained records in the shards that this broker leads."),
 		keys:       desc("margay_log_keys", "Keys in the cache shards that this broker leads."),

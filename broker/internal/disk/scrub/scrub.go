@@ -56,8 +56,8 @@ func New(h Host, rate int64, interval time.Duration, log *slog.Logger, r prometh
 		host: h, rate: rate, interval: cmp.Or(interval, defaultInterval),
 		log:     cmp.Or(log, slog.New(slog.DiscardHandler)),
 		bytes:   m.Counter("margay_scrub_bytes_total", "Bytes whose checksums the scrub has verified."),
-		passes:  m.Counter("margay_scrub_passes_total", "Completed scrubs of all copies on this node."),
-		damaged: m.Counter("margay_scrub_damaged_total", "Times that the scrub found a copy damaged."),
+		passes:  m.Counter("margay_scrub_passes_total", "Completed scrubs of all replicas on this node."),
+		damaged: m.Counter("margay_scrub_damaged_total", "Times that the scrub found a replica damaged."),
 	}
 }
 

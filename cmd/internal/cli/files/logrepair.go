@@ -29,7 +29,7 @@ func (a *app) logRepairCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "repair DIR",
 		Short: "Remove damaged data from a shard so that the rest can be served",
-		Long: `Repair a shard that has no other copy. The node must be stopped.
+		Long: `Repair a shard that has no other replica. The node must be stopped.
 
 Without --accept-loss, print the offsets that would be lost and change nothing. With it, save the
 original files under DIR/lost, remove only the damaged batches and record a gap. Readers are notified

@@ -40,7 +40,7 @@ func (a *app) logReplayCommand() *cobra.Command {
 		Short: "Publish records from an old primary's or a standby's files",
 		Long: `Read records from the data directories of a stopped node or cluster, or from a standby's directory,
 and publish them to the context's site. The directories are only read. The context needs an
-operator's key. For a cluster, give every broker's directory: each shard's most recent copy is used.
+operator's key. For a cluster, give every broker's directory: each shard's newest replica is used.
 
 --after replays the writes that a promotion has lost. Without it, --log replays a whole log, such as a
 deleted one, into a log that you have created, or with --offsets the records that a repair has deleted.

@@ -36,7 +36,7 @@ func (a *app) usageCommand() *cobra.Command {
 	cmd := a.measuring(&cobra.Command{
 		Use:   "usage [LOG]",
 		Short: "Show the size and traffic of logs, largest first",
-		Long: `Show the size and traffic of one log, or of all that you may read or manage. SIZE is one copy's
+		Long: `Show the size and traffic of one log, or of all that you may read or manage. SIZE is one replica's
 segments. DEPTH is the number of a queue's messages that some group has yet to settle. Rates are per
 second, averaged over about 10 s. If a stream is tiered, SIZE is its part on the disk, REMOTE its part
 in the store, and BACKLOG the closed segments that await their upload.` + aboutFigures,

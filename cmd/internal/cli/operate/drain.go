@@ -22,9 +22,9 @@ func (a *app) drainCommand() *cobra.Command {
 	var wait, cancel bool
 	cmd := &cobra.Command{
 		Use:   "drain NAME",
-		Short: "Move every copy off a broker",
-		Long: `Move every copy off a broker, and keep new ones away from it until the drain is cancelled. The
-broker may be down. The drain is refused if too few brokers would remain for a log's replicas.
+		Short: "Move every replica off a broker",
+		Long: `Move every replica off a broker, and keep new ones away from it until the drain is cancelled.
+The broker may be down. The drain is refused if too few brokers would remain for a log's replicas.
 
 A restart needs no drain: on SIGTERM, a broker hands its leaderships over by itself.`,
 		Example:     "  margay node drain b1 --wait\n  margay node drain b1 --cancel",
@@ -46,7 +46,7 @@ A restart needs no drain: on SIGTERM, a broker hands its leaderships over by its
 		},
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the broker is empty, and report progress")
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop the drain and let the broker hold copies again")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop the drain and let the broker hold replicas again")
 	return cmd
 }
 
@@ -83,8 +83,8 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 		Aliases: []string{"rm"},
 		Short:   "Remove a broker that is drained or down",
 		Long: `Remove a broker permanently. If it is running, it must be drained, and it then exits. If it is down,
-its copies are rebuilt on other brokers. The removal is refused if a shard would lose its majority
-or its last copy. The name can join again, but only with an empty data directory.
+its replicas are rebuilt on other brokers. The removal is refused if a shard would lose its majority
+or its last replica. The name can join again, but only with an empty data directory.
 
 The other nodes end their connections to a joined node, and the API key in its data directory is
 revoked. That key is kept if this command uses it, or if it has been used from another host.`,
@@ -137,7 +137,7 @@ func (a *app) rebalanceCommand() *cobra.Command {
 	var wait bool
 	cmd := a.Conn.OnCluster(&cobra.Command{
 		Use:         "rebalance",
-		Short:       "Spread copies and leaders evenly now, even if automatic rebalancing is off",
+		Short:       "Spread replicas and leaders evenly now, even if automatic rebalancing is off",
 		Example:     "  margay node rebalance\n  margay node rebalance --wait",
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),

@@ -23,8 +23,8 @@ func (a *app) shardCommand() *cobra.Command {
 		Short: "List the shards of a stream, cache or queue",
 		Long: `List each shard's leader, generation (leader epoch), replicas and state:
 
-  online            served, with every copy up to date
-  under-replicated  served, but a copy is missing, lost, unreachable or lagging
+  online            served, with every replica up to date
+  under-replicated  served, but a replica is missing, lost, unreachable or lagging
   opening           the leader does not serve it yet
   electing          the replicas are voting for a leader
   unavailable       not served until a broker returns or is repaired`,

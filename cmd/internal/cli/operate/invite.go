@@ -35,7 +35,7 @@ that uses it becomes a fully trusted member, with access to all records and keys
 
 The first invitation turns a single node into a cluster, permanently. The node keeps its data and
 clients, restarts its broker, and opens two more ports. With the third node, the catalog and every log
-that did not ask for one replica get three copies.`,
+that did not ask for one replica get three.`,
 		Example:     "  margay node invite --count 2\n  margay node invite --ttl 10m --output raw",
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),

@@ -151,9 +151,9 @@ func (a *app) shardMoveCommand() *cobra.Command {
 	var wait bool
 	cmd := &cobra.Command{
 		Use:   "move LOG SHARD",
-		Short: "Move a copy of a shard, or its leadership, to another broker",
-		Long: `Move a copy of a shard, or its leadership, while the shard stays in service. The old copy is deleted
-after the new one has caught up. A later rebalance may move the shard again.`,
+		Short: "Move a replica of a shard, or its leadership, to another broker",
+		Long: `Move a replica of a shard, or its leadership, while the shard stays in service. The old replica is
+deleted after the new one has caught up. A later rebalance may move the shard again.`,
 		Example:     "  margay shard move orders 0 --from b1 --to b4 --wait\n  margay shard move orders 0 --leader b2",
 		Args:        cobra.ExactArgs(2),
 		Annotations: command.Writes(),
@@ -182,8 +182,8 @@ after the new one has caught up. A later rebalance may move the shard again.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&r.From, "from", "", "broker that gives up its copy; optional if the shard has one copy")
-	cmd.Flags().StringVar(&r.To, "to", "", "broker that receives the copy")
+	cmd.Flags().StringVar(&r.From, "from", "", "broker that loses its replica; optional if the shard has only one")
+	cmd.Flags().StringVar(&r.To, "to", "", "broker that receives the replica")
 	cmd.Flags().StringVar(&r.Leader, "leader", "", "broker that should lead the shard")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the move has finished")
 	return cmd

@@ -44,7 +44,7 @@ func (a *app) attachCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "attach ID NAME",
 		Short: "Add orphaned shards to the catalog under a name",
-		Long: `Serve orphaned shards again, as a log with one copy and default settings.
+		Long: `Serve orphaned shards again, as a log with one replica and default settings.
 
 Give the log's original kind and number of shards. A shard that never held a record has no
 directory, so the number cannot be derived, and a wrong one sends keys to the wrong shards. If

@@ -20,8 +20,8 @@ func (a *app) promoteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "promote LOG [SHARD...]",
 		Short: "Restart shards that have lost their majority, accepting the loss of records",
-		Long: `Restart a shard from the best surviving copy, or empty if there is none. Acknowledged records that
-this copy lacks are lost, and subscribers that had read them get a gap. Without SHARD, the command
+		Long: `Restart a shard from the best surviving replica, or empty if there is none. Acknowledged records that
+this replica lacks are lost, and subscribers that had read them get a gap. Without SHARD, the command
 covers every unavailable shard of the log.
 
 Without --force, it only states what would be lost, and exits with code 4. It is refused while a

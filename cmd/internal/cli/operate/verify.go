@@ -28,9 +28,9 @@ func (a *app) shardVerifyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify LOG",
 		Short: "Check that all replicas of a log are present, intact and equal",
-		Long: `Have every replica read its copy of each shard, and compare the committed batches. Clients keep
+		Long: `Have the brokers read every replica of each shard, and compare the committed batches. Clients keep
 working meanwhile. The exit code is 0 only if all replicas are present and agree, and 4 if one is
-lost, unreachable, lagging, damaged or different. A cluster replaces a damaged copy by itself.
+lost, unreachable, lagging, damaged or different. A cluster replaces a damaged replica by itself.
 
 The command needs all permissions on the cluster.`,
 		Example: "  margay shard verify orders\n  margay shard verify orders --wait 5m --output json",

@@ -133,7 +133,7 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.BoolVar(&cfg.Standby, "standby", false, "give the throwaway Postgres a synchronous standby")
 	flags.BoolVar(&cfg.Links, "links", false, "pass all traffic through emulated links, for link, silence and slow-lookups; needs Linux")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, settingsUsage)
-	flags.StringVar(&cfg.HealAfter, "heal-after", "", "time that a broker may be down or full before its copies are rebuilt, or off")
+	flags.StringVar(&cfg.HealAfter, "heal-after", "", "time that a broker may be down or full before its replicas are rebuilt, or off")
 	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "time that all brokers must be up before an automatic rebalance, or off")
 	flags.BoolVar(&kafkaDev, "kafka-dev", false, "serve Kafka clients on loopback without TLS or login, and create topics on use")
 	flags.BoolVar(&kafkaTLS, "kafka-tls", false, "serve Kafka clients on loopback with TLS and API keys, as in production")

@@ -18,7 +18,7 @@ it, and compare the stored records with the acknowledged ones, byte for byte.
 
 With --cluster, start three brokers and read the records as a stream, a cache and a queue. The demo
 stops the control plane, kills a leader and prints the failover time. It then restarts both and
-verifies all three copies.
+verifies all three replicas.
 
 The demo uses free ports and a temporary directory, which it removes. It exits 0 only if every
 acknowledged record is stored once and unchanged.`,

@@ -77,7 +77,7 @@ use --postgres-file or PGPASSFILE.`,
 	flags.StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.format, "log-format", "text", "text or json")
 	f.instance.HealAfter, f.instance.RebalanceAfter = controlplane.DefaultHealAfter, controlplane.DefaultRebalanceAfter
-	flags.Var((*delayOrOff)(&f.instance.HealAfter), "heal-after", "time that a broker may be down or full before its copies are rebuilt on others")
+	flags.Var((*delayOrOff)(&f.instance.HealAfter), "heal-after", "time that a broker may be down or full before its replicas are rebuilt on others")
 	flags.Var((*delayOrOff)(&f.instance.RebalanceAfter), "rebalance-after", "time that all brokers must have been up before an automatic rebalance")
 	flags.IntVar(&f.instance.MaxMoves, "max-moves", controlplane.DefaultMaxMoves, "number of moves that one broker takes part in at a time")
 	flags.IntVar(&f.instance.MaxFill, "max-fill", 85, "percentage of a broker's disk that automatic moves may fill: 20 to 100")

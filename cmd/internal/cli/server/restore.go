@@ -90,7 +90,7 @@ directory.`,
 	flags.StringVar(&f.config.file, "config", "", "configuration file (YAML) of the restored node or a broker, for tier.url and the data directory")
 	flags.BoolVar(&f.to.ClaimStore, "claim-store", false, "write the objects to the store of tier.url, and take it from its owner")
 	flags.BoolVar(&f.to.ForceClaim, "force-claim", false, "with --claim-store, do not check whether the owner still runs")
-	flags.IntVar(&f.to.Replicas, "replicas", 0, "copies of every shard (default: as in the backup)")
+	flags.IntVar(&f.to.Replicas, "replicas", 0, "replicas of every shard (default: as in the backup)")
 	addSkipOffsets(flags, &f.to.SkipOffsets)
 	return cmd
 }

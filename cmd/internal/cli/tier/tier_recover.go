@@ -85,7 +85,7 @@ as it is, and exits with code 4.`,
 	f.BoolVar(&all, "all", false, "recover every stream in the store")
 	f.StringVar(&req.Name, "as", "", "name for a stream that the cluster lacks (default: its name in the store)")
 	f.StringSliceVar(&req.Histories, "history", nil, "for shards with several histories: longest, newest, or the ids that the command shows")
-	f.BoolVar(&req.AcceptLoss, "accept-loss", false, "go on without missing or damaged objects, and without copies that are damaged or down")
+	f.BoolVar(&req.AcceptLoss, "accept-loss", false, "go on without missing or damaged objects, and without replicas that are damaged or down")
 	f.BoolVar(&req.DryRun, "dry-run", false, "only describe the recovery; the cluster need not own the store")
 	f.IntVar(&req.Shards, "shards", 0, "if the store has no settings: the number of shards (default: up to the last one with an object)")
 	f.IntVar(&req.FirstShards, "first-shards", 0, "if the store has no settings, and shards were added: their original number")
