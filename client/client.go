@@ -34,7 +34,7 @@ import (
 )
 
 // clientName names the library to brokers and to the control plane.
-const clientName = "margay-go/0.14.0"
+const clientName = "margay-go/0.15.0"
 
 const (
 	// keepAlive is the transport's keepalive interval. It is a little longer than the default interval
