@@ -267,7 +267,8 @@ func (g *Group) runOnShards(ctx context.Context, f *wire.GroupCommand, shards ..
 	return n, err
 }
 
-// runOn runs the command on some shards. The result has the sum of their counts, and the group's id in the first.
+// runOn runs the command on some shards. The result has the sum of their counts, and the first shard's
+// GroupID and Shards.
 func (c *command) runOn(f *wire.GroupCommand, shards []uint32) (result wire.GroupDone, _ *Error) {
 	counts := make([]uint64, len(shards))
 	err := changeShards(shards, func(i int) *Error {
@@ -281,7 +282,7 @@ func (c *command) runOn(f *wire.GroupCommand, shards []uint32) (result wire.Grou
 		}
 		counts[i] = done.Count
 		if i == 0 {
-			result.GroupID = done.GroupID
+			result.GroupID, result.Shards = done.GroupID, done.Shards
 		}
 		return nil
 	})

@@ -65,11 +65,15 @@ func (c *command) runOnAll(f *wire.GroupCommand) (uint64, *Error) {
 	// An added shard does not know the commands that preceded it, so it would apply the retry of one to a later
 	// group of that name. A command that can drop messages therefore needs the group's id from shard 0 first.
 	deletes := f.Op == wire.GroupDelete
-	if deletes || f.Op == wire.GroupSeek || f.Op == wire.GroupReset || f.Op == wire.GroupDiscard {
+	if deletes || f.ActsOnBacklog() {
 		known = originalShards(c.r.info)
 	}
 	result, err := c.runOn(f, firstShards(known))
-	added := firstShards(c.r.shardCount())[known:]
+	total := c.r.shardCount()
+	if f.ActsOnBacklog() && result.Shards != 0 { // for a retry, these are the shards of the first attempt
+		total = max(int(result.Shards), known)
+	}
+	added := firstShards(total)[known:]
 	mayHaveRemainder := deletes && err != nil && err.Code == code.NotFound // after an interrupted deletion
 	if len(added) == 0 || (err != nil && !mayHaveRemainder) {
 		return result.Count, err

@@ -117,6 +117,12 @@ func (f *GroupCommand) fields(c *codec) *codec {
 	return c
 }
 
+// ActsOnBacklog reports whether the command changes whichever messages a shard has when it arrives. Its retry must
+// spare the shards that were added since the first attempt, because they do not know its id.
+func (f *GroupCommand) ActsOnBacklog() bool {
+	return len(f.Offsets) == 0 && (f.Op == GroupSeek || f.Op == GroupReset || f.Op == GroupRedrive || f.Op == GroupDiscard)
+}
+
 // GroupDone is the response to [GroupCommand].
 type GroupDone struct {
 	// GroupID is the id that the group has; 0 when the command was about all groups.
@@ -127,9 +133,9 @@ type GroupDone struct {
 	Again bool
 	// Created reports that the group did not exist before.
 	Created bool
-	// Shards is a queue's number of shards after the command committed, if any were ever added. A sender that knew
-	// fewer must repeat a command for all shards in the others, with GroupID. Only shard 0 reports it. Flag
-	// FlagShardCount, unless it is zero.
+	// Shards is the number of shards to which a command for all shards applies. A sender that knew fewer must repeat
+	// it in the others, with GroupID. If [GroupCommand.ActsOnBacklog], it must not send the command to more. Only
+	// shard 0 reports it. Flag FlagShardCount, unless it is zero.
 	Shards uint32
 }
 

@@ -50,6 +50,8 @@ type Command struct {
 	// MinRunning is the lowest max_running that the command may give a throttle: the log's number of shards, or 0
 	// if the command copies a group from another shard.
 	MinRunning uint32
+	// Shards is stored with the ID, and reported to each retry; see [batch.Command.Shards].
+	Shards uint32
 	// MessageKeys has the keys of the messages that [View.Unrouted] has returned for a Cancel, by offset.
 	MessageKeys map[uint64][]byte
 }
@@ -68,6 +70,7 @@ func (x *Command) keeping(current *batch.GroupSettings) *Command {
 type Done struct {
 	Group   uint64
 	Count   uint64 // groups or messages that it changed
+	Shards  uint32 // [Command.Shards] of the attempt that was applied
 	Again   bool   // it was applied before
 	Created bool
 	// Unchanged is set if an Update, Pause or Resume found the settings as it would leave them.
@@ -84,7 +87,7 @@ type commands struct {
 // apply applies a command unless its ID is known. A command that fails changes nothing.
 func (c *commands) apply(x *Command) (*Done, *code.Error) {
 	if was, seen := c.ids.seen[x.ID]; seen {
-		return &Done{Group: was.Group, Count: was.Count, Again: true}, nil
+		return &Done{Group: was.Group, Count: was.Count, Shards: was.Shards, Again: true}, nil
 	}
 	if !c.ids.admit(c.env.asOf, c.env.limits.Commands) {
 		return nil, code.New(code.TooMany, "the shard has reached its limit of %d group commands per minute", c.env.limits.Commands).
@@ -94,7 +97,8 @@ func (c *commands) apply(x *Command) (*Done, *code.Error) {
 	if err != nil {
 		return nil, err
 	}
-	e := batch.Command{ID: x.ID, At: c.env.asOf, Group: done.Group, Count: done.Count}
+	done.Shards = x.Shards
+	e := batch.Command{ID: x.ID, At: c.env.asOf, Group: done.Group, Count: done.Count, Shards: done.Shards}
 	c.env.record(e)
 	c.ids.put(&c.env.undo, e)
 	return done, nil

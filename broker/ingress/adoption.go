@@ -41,20 +41,41 @@ func isGrownQueue(info *control.Log) bool {
 	return keysMoved(info) && info.Keep == control.KeepUnsettled
 }
 
+// ShardsBeforeCommand returns [group.Command.Shards], from format version 10. If the command acts on the backlog,
+// that is the log's present number of shards. A later shard gets only messages that were published after the command
+// began, so neither the command nor its retry may touch them. info may be nil.
+func ShardsBeforeCommand(f *wire.GroupCommand, info *control.Log, clustered bool) (uint32, *code.Error) {
+	switch {
+	case info == nil, f.Shard != 0, !f.ActsOnBacklog():
+		return 0, nil
+	case info.NextShards != 0 && clustered: // the announced shards may have messages already, or may never exist
+		return 0, errAddingShards()
+	}
+	return uint32(info.Shards), nil
+}
+
 // ShardsAfterCommand returns [wire.GroupDone.Shards]. The caller must read info after the command has committed.
 // A shard that is missing from it then adopts the command's result, because the control plane adds no shard before
 // every broker knows of it.
-func ShardsAfterCommand(f *wire.GroupCommand, info *control.Log, clustered bool) (uint32, *code.Error) {
+func ShardsAfterCommand(f *wire.GroupCommand, done *group.Done, info *control.Log, clustered bool) (uint32, *code.Error) {
 	switch {
+	case done.Shards != 0:
+		return done.Shards, nil
 	case !isGrownQueue(info): // clients of release 0.14 refuse the field, and may use a grown stream
 		return 0, nil
 	case f.Shard != 0, len(f.Offsets) > 0: // no added shard copies this command's result
 		return 0, nil
+	case f.ActsOnBacklog(): // it was applied below format version 10, where no queue grows
+		return uint32(info.FirstShards), nil
 	case info.NextShards != 0 && clustered: // the announced shards may have adopted already
-		return 0, code.New(code.Unavailable, "shards are being added to the queue, so the command must be repeated").
-			Retry(retryOpening).WithClass(code.ClassUnknown)
+		return 0, errAddingShards()
 	}
 	return uint32(info.Shards), nil
+}
+
+func errAddingShards() *code.Error {
+	return code.New(code.Unavailable, "shards are being added to the log, so the command must be repeated").
+		Retry(retryOpening).WithClass(code.ClassUnknown)
 }
 
 // closedShards returns the closed shards of a log that this broker leads. rl may be nil.

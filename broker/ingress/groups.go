@@ -184,6 +184,14 @@ const readMessagesWithin = 10 * time.Second
 
 // command posts a command to the core, and responds once it is committed.
 func (l *lane) command(corr uint64, s *host.Shard, f *wire.GroupCommand, x *shard.GroupCommand) {
+	cfg := &l.conn.srv.cfg
+	if l.conn.srv.sharesIDs() {
+		var refused *code.Error
+		if x.Shards, refused = ShardsBeforeCommand(f, logOf(cfg.Table.Load(), f.Log), cfg.Peers != nil); refused != nil {
+			l.sendError(corr, refused)
+			return
+		}
+	}
 	finish := l.recordGroupCommand(f) // on the lane's goroutine, so that a later command cannot overtake this one
 	to := host.Func(func(a shard.Answer) {
 		finish(groupResult(f.Op, &a))
@@ -191,8 +199,7 @@ func (l *lane) command(corr uint64, s *host.Shard, f *wire.GroupCommand, x *shar
 			l.sendError(corr, a.Err)
 			return
 		}
-		cfg := &l.conn.srv.cfg
-		shards, err := ShardsAfterCommand(f, logOf(cfg.Table.Load(), f.Log), cfg.Peers != nil)
+		shards, err := ShardsAfterCommand(f, a.Done, logOf(cfg.Table.Load(), f.Log), cfg.Peers != nil)
 		if err != nil {
 			l.sendError(corr, err)
 			return

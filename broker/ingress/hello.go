@@ -68,11 +68,14 @@ func (c *conn) grantedFeatures() wire.Features { return c.agreed() &^ c.srv.with
 
 // withheldFeatures returns the features that wait for a format version.
 func (s *Server) withheldFeatures() wire.Features {
-	if h := s.cfg.Host; h != nil && h.SharesIDs() {
+	if s.sharesIDs() {
 		return 0
 	}
 	return wire.FeatureIndependent
 }
+
+// sharesIDs reports whether the broker may write what [control.FormatSharedIDs] permits.
+func (s *Server) sharesIDs() bool { return s.cfg.Host != nil && s.cfg.Host.SharesIDs() }
 
 // older reports whether the client is of release 0.14, which cannot read a batch with several dedup ids. A
 // forwarder's own link is never older, so each broker checks the clients that have connected to it.

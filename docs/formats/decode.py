@@ -638,7 +638,11 @@ def read_dead(c):
 
 
 def read_command(c):
-    return {"type": "command", "id": c.take(16).hex(), "at": c.varint(), "group": c.fixed("Q"), "count": c.uvarint()}
+    entry = {"type": "command", "id": c.take(16).hex(), "at": c.varint(), "group": c.fixed("Q"), "count": c.uvarint()}
+    if c.left():
+        entry["shards"] = c.u32()
+        need(entry["shards"], "entry")
+    return entry
 
 
 def read_schedule_settings(c):

@@ -67,6 +67,9 @@ type Command struct {
 	At    int64    // Unix microseconds
 	Group uint64   // the affected group; 0 = more than one
 	Count uint64   // number of affected messages
+	// Shards is the number of the log's shards to which the command applies, or 0 if it is not recorded. It needs
+	// format version 10.
+	Shards uint32
 }
 
 // Type returns TypeCommand.
@@ -75,11 +78,21 @@ func (Command) Type() EntryType { return TypeCommand }
 // AppendTo appends the entry's bytes.
 func (e Command) AppendTo(dst []byte) []byte {
 	dst = appendVarint(append(dst, e.ID[:]...), e.At)
-	return appendUvarint(le.AppendUint64(dst, e.Group), e.Count)
+	dst = appendUvarint(le.AppendUint64(dst, e.Group), e.Count)
+	if e.Shards != 0 {
+		dst = appendUvarint(dst, uint64(e.Shards))
+	}
+	return dst
 }
 
 func parseCommand(c *cursor) (e Command) {
 	copy(e.ID[:], c.bytes(len(e.ID)))
 	e.At, e.Group, e.Count = c.varint(), c.u64(), c.uvarint()
+	if c.err == nil && c.left() > 0 {
+		e.Shards = c.u32()
+		if e.Shards == 0 { // it has one encoding
+			c.fail(ErrEntry)
+		}
+	}
 	return e
 }

@@ -47,7 +47,10 @@ func drawGroupEntry(t *rapid.T, kind int) batch.Entry {
 			AppendTime: i.Draw(t, "append time"), Key: u.Draw(t, "key"), Priority: priority.Draw(t, "priority"), Error: text.Draw(t, "error"),
 		}
 	}
-	return batch.Command{ID: [16]byte{3: rapid.Byte().Draw(t, "id")}, At: i.Draw(t, "at"), Group: u.Draw(t, "group"), Count: u.Draw(t, "count")}
+	return batch.Command{
+		ID: [16]byte{3: rapid.Byte().Draw(t, "id")}, At: i.Draw(t, "at"), Group: u.Draw(t, "group"), Count: u.Draw(t, "count"),
+		Shards: rapid.Uint32().Draw(t, "shards"),
+	}
 }
 
 func drawSettings(t *rapid.T) batch.GroupSettings {

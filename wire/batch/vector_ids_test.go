@@ -109,6 +109,7 @@ func idEntryCases() []vectorCase {
 			batch.KeptProducer{ID: 9, State: batch.LogID{7}, Last: batch.Stored{Sequence: 1 << 40, BaseOffset: 100, Count: 3, AppendTime: start, Generation: 2}},
 			batch.KeptProducer{ID: 10, State: batch.LogID{8}, Status: batch.KeptFreed, Last: batch.Stored{Sequence: 5, AppendTime: start}}),
 		stored("control_adopted", "a shard that was added to a queue opens", batch.Adopted{}),
+		stored("control_command_shards", "a seek applies to four shards", batch.Command{ID: [16]byte{0: 0xaa}, At: 1, Group: 7, Count: 1, Shards: 4}),
 		stored("refused_entry_adopted_bytes", "a byte in an entry without fields", bytesEntry{batch.TypeAdopted, "\x00"}),
 		stored("refused_entry_kept_status", "an unknown status", batch.KeptProducer{ID: 9, Status: batch.KeptRemoved + 1}),
 		stored("refused_entry_kept_id", "no id", batch.KeptProducer{}),

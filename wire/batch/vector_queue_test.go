@@ -201,7 +201,11 @@ func groupMeaning(t *testing.T, e batch.Entry) map[string]any {
 		}
 		return map[string]any{"type": "dropped", "checksum": e.Checksum, "total": e.Total, "words": words}
 	case batch.Command:
-		return map[string]any{"type": "command", "id": hex.EncodeToString(e.ID[:]), "at": e.At, "group": e.Group, "count": e.Count}
+		out := map[string]any{"type": "command", "id": hex.EncodeToString(e.ID[:]), "at": e.At, "group": e.Group, "count": e.Count}
+		if e.Shards != 0 {
+			out["shards"] = e.Shards
+		}
+		return out
 	}
 	t.Fatalf("no JSON form for %T", e)
 	return nil

@@ -232,12 +232,17 @@ func testPushesWhileAQueueGrows(t *testing.T, b *Bubble, n *Node) {
 // growingQueue is a queue of one shard with the group g.
 type growingQueue struct {
 	*brokers
-	q *client.Queue
+	preset string
+	q      *client.Queue
 }
 
 func startGrowingQueue(t *testing.T, b *Bubble) growingQueue {
-	x := growingQueue{brokers: startBrokers(t, b)}
-	x.create(control.PresetQueue, control.LogSpec{})
+	return startGrowing(t, b, control.PresetQueue)
+}
+
+func startGrowing(t *testing.T, b *Bubble, preset string) growingQueue {
+	x := growingQueue{brokers: startBrokers(t, b), preset: preset}
+	x.create(preset, control.LogSpec{})
 	x.q = x.Connect().Queue("s")
 	must(0, x.q.Group("g").Ensure(t.Context(), client.GroupConfig{}))(t)
 	return x
@@ -245,7 +250,7 @@ func startGrowingQueue(t *testing.T, b *Bubble) growingQueue {
 
 // grow returns once the client knows of four shards, and all are open.
 func (x growingQueue) grow() {
-	must(0, addShards(x.t, x.api, "s", 4))(x.t)
+	must(x.api.Logs(x.preset).Update(x.t.Context(), "default", "default", "s", 0, control.LogPatch{Shards: new(4), MoveKeys: true}))(x.t)
 	time.Sleep(time.Second)
 	must(x.q.Groups(x.t.Context()))(x.t)
 }
@@ -320,6 +325,40 @@ func TestRepeatedDeletionSparesARecreatedGroupInAddedShards(t *testing.T) {
 		x.pushKeys(20)
 		must(0, x.q.Group("g").Delete(once))(t)
 		if got := x.groups(); got != "g:4:20" {
+			t.Errorf("got the groups %q", got)
+		}
+	})
+}
+
+// Q6
+func TestRepeatedSeekSparesShardsThatWereAddedSince(t *testing.T) {
+	for _, preset := range []string{control.PresetQueue, control.PresetStream} {
+		t.Run(preset, func(t *testing.T) {
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				x := startGrowing(t, b, preset)
+				once := control.WithIdempotencyKey(t.Context(), "once")
+				must(0, x.q.Group("g").Seek(once, client.PlaceLatest()))(t)
+				x.grow()
+				x.pushKeys(20)
+				must(0, x.Connect().Queue("s").Group("g").Seek(once, client.PlaceLatest()))(t)
+				if got := x.groups(); got != "g:4:20" {
+					t.Errorf("got the groups %q", got)
+				}
+			})
+		})
+	}
+}
+
+// Q6
+func TestRepeatedSeekCompletesInAddedShards(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startGrowingQueue(t, b)
+		x.grow()
+		x.pushKeys(20)
+		once := control.WithIdempotencyKey(t.Context(), "once")
+		must(0, x.q.Group("g").Seek(once, client.PlaceLatest().InShard(0)))(t) // as if it were interrupted
+		must(0, x.q.Group("g").Seek(once, client.PlaceLatest()))(t)
+		if got := x.groups(); got != "g:4:0" {
 			t.Errorf("got the groups %q", got)
 		}
 	})

@@ -27,8 +27,17 @@ func adoptionRules() []mutation {
 			name: "adoption-report-the-count-during-an-announcement",
 			why:  "An announced shard may have copied the groups before the command, and would lack its group (Q1).",
 			file: "broker/ingress/adoption.go",
-			old:  "case info.NextShards != 0 && clustered:",
-			new:  "case false:",
+			old:  "case info.NextShards != 0 && clustered: // the announced shards may have adopted",
+			new:  "case false: //",
+
+			caught: by("cluster/tests/sim", "TestGrowingQueueKeepsItsGroupsAndJobs"),
+		},
+		{
+			name: "adoption-repeat-a-seek-in-later-shards",
+			why:  "The retry of a seek would drop the jobs of the shards that were added since (Q6).",
+			file: "broker/group/command.go",
+			old:  "Shards: was.Shards, Again",
+			new:  "Shards: x.Shards, Again",
 
 			caught: by("cluster/tests/sim", "TestGrowingQueueKeepsItsGroupsAndJobs"),
 		},
@@ -36,8 +45,8 @@ func adoptionRules() []mutation {
 			name: "adoption-read-the-count-before-the-commit",
 			why:  "A shard that is added in between would neither copy the command's result nor get its repetition (Q1).",
 			file: "broker/ingress/groups.go",
-			old:  "ShardsAfterCommand(f, logOf(cfg.Table.Load(), f.Log),",
-			new:  "ShardsAfterCommand(f, logOf(early, f.Log),",
+			old:  "ShardsAfterCommand(f, a.Done, logOf(cfg.Table.Load(), f.Log),",
+			new:  "ShardsAfterCommand(f, a.Done, logOf(early, f.Log),",
 			also: []edit{{"broker/ingress/groups.go", "	finish := l.recordGroupCommand(f)", "	early := l.conn.srv.cfg.Table.Load()\n	finish := l.recordGroupCommand(f)"}},
 
 			caught: by("broker/ingress", "TestCommandReportsTheShardsThatExistAfterItsCommit"),

@@ -45,6 +45,7 @@ type groupOperator struct {
 	name  string
 	known int            // its number of shards, which may be stale
 	group *promisedGroup // nil if it does not exist
+	seek  *group.Command // the group's latest seek, or nil
 	busy  bool
 }
 
@@ -72,11 +73,13 @@ func (o *groupOperator) start() {
 	case o.group == nil:
 		o.create(oneOf(w.rng, "", "a", "b"))
 	case op == group.Delete:
-		o.group = nil
+		o.group, o.seek = nil, nil
 		o.run(group.Command{Op: op}, func() {})
 	case op == group.Seek:
 		o.group.owed = nil
-		o.run(group.Command{Op: op, Cursor: group.CursorEnd}, func() { o.group.owed = map[job]bool{} })
+		o.seek = new(o.run(group.Command{Op: op, Cursor: group.CursorEnd}, func() { o.group.owed = map[job]bool{} }))
+	case o.seek != nil && w.chance(2):
+		o.repeatSeek()
 	default:
 		o.configure(op)
 	}
@@ -85,6 +88,12 @@ func (o *groupOperator) start() {
 func (o *groupOperator) create(key string) {
 	o.group = &promisedGroup{id: o.g.w.unique(), key: key, maxAttempts: 1000, delivered: map[job]bool{}}
 	o.run(group.Command{Op: group.Create, Group: o.group.id, Settings: o.settings()}, func() { o.group.owed = map[job]bool{} })
+}
+
+// repeatSeek sends a finished seek again, with its id. The group still owes every job (Q6).
+func (o *groupOperator) repeatSeek() {
+	o.g.w.replication["repeated seeks"]++
+	o.runWithID(*o.seek, func() {})
 }
 
 // configure updates, pauses or resumes the group.
@@ -108,20 +117,30 @@ func (o *groupOperator) settings() *batch.GroupSettings {
 	return &s
 }
 
-// run sends a command to shard 0, and then to the others, including those that shard 0 reports.
-func (o *groupOperator) run(x group.Command, done func()) {
+// run begins a new command, and returns it with its id.
+func (o *groupOperator) run(x group.Command, done func()) group.Command {
+	binary.LittleEndian.PutUint64(x.ID[:], o.g.w.unique())
+	o.runWithID(x, done)
+	return x
+}
+
+// runWithID sends a command to shard 0, and then to the others, including those that shard 0 reports.
+func (o *groupOperator) runWithID(x group.Command, done func()) {
 	w := o.g.w
 	x.Name, o.busy = o.name, true
-	binary.LittleEndian.PutUint64(x.ID[:], w.unique())
 	w.logf("%s sends command %d, and knows of %d shards", o, x.Op, o.known)
 	o.send(0, x, func(first wire.GroupDone) {
 		x.Group = first.GroupID
 		if int(first.Shards) > o.known {
 			w.replication["repeated commands"]++
 		}
+		shards := max(o.known, int(first.Shards))
+		if x.Op == group.Seek {
+			shards = int(first.Shards)
+		}
 		var next func(i int)
 		next = func(i int) {
-			if i < max(o.known, int(first.Shards)) {
+			if i < shards {
 				o.send(i, x, func(wire.GroupDone) { next(i + 1) })
 				return
 			}
@@ -136,18 +155,24 @@ func (o *groupOperator) run(x group.Command, done func()) {
 func (o *groupOperator) send(i int, x group.Command, done func(wire.GroupDone)) {
 	g, w := o.g, o.g.w
 	var result wire.GroupDone
+	frame := &wire.GroupCommand{Shard: uint32(i), Op: wire.GroupOp(x.Op)}
 	event := func(_ *host.Shard, to any) shard.Event {
 		own := x
 		own.To = host.Func(func(a shard.Answer) {
 			if a.Err == nil {
 				result.GroupID = a.Done.Group
-				result.Shards, a.Err = ingress.ShardsAfterCommand(&wire.GroupCommand{Shard: uint32(i)}, &g.versions[g.heard[i]], true)
+				result.Shards, a.Err = ingress.ShardsAfterCommand(frame, a.Done, &g.versions[g.heard[i]], true)
 			}
 			to.(host.Waiter).Answered(a)
 		})
 		return &shard.GroupCommand{Command: own}
 	}
 	w.exchange(w.ledgers[i], func(a *attempt) {
+		var refused *code.Error
+		if x.Shards, refused = ingress.ShardsBeforeCommand(frame, &g.versions[g.heard[i]], true); refused != nil {
+			a.end(reply{err: refused})
+			return
+		}
 		a.conn.post(event, func(answer shard.Answer) { a.end(reply{err: answer.Err}) })
 	}, func(r reply) {
 		switch {

@@ -6,7 +6,7 @@ import "testing"
 
 func TestGrowingQueueKeepsItsGroupsAndJobs(t *testing.T) {
 	runSeedsOf(t, Options{Growth: true}, queueSeeds(30, 1000), anyPlan,
-		"repeated commands", "adopted deletions", "failed adoptions", "growths during an adoption", "lost responses")
+		"repeated commands", "repeated seeks", "adopted deletions", "failed adoptions", "growths during an adoption", "lost responses")
 }
 
 func TestGrowingQueueSurvivesItsLeaders(t *testing.T) {
