@@ -34,7 +34,7 @@ func (r *route) asksAllShards() bool {
 // whyScattered returns the reason that a key may have records in several shards.
 func (r *route) whyScattered() string {
 	if r.info.FirstShards != 0 {
-		return "shards were added to the stream"
+		return "shards were added to the log"
 	}
 	return "a Kafka producer or a shard key has scattered the log's keys over its shards"
 }
@@ -144,7 +144,7 @@ func (k *Cache) checkOrder(r *route, key string, newest *wire.Entry, candidates 
 			continue
 		}
 		if newest.AppendTime-c.entry.AppendTime < clockDifference.Microseconds() {
-			return code.New(code.Unsupported, "read key %.200q of %s: shards were added to the stream, and two of them stored the key "+
+			return code.New(code.Unsupported, "read key %.200q of %s: shards were added to the log, and two of them stored the key "+
 				"within %v, so their clocks cannot tell which record is newer: write or delete the key again", key, k.name, clockDifference)
 		}
 	}

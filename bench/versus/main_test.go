@@ -393,7 +393,7 @@ func TestRowsFromAnotherMachineAreMarked(t *testing.T) {
 	if err := old.Merged(next).Page(&page); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"| Replay |", "| Replicated publish, 100 shards † |", "| Margay, one shard |", "Rows marked †", "\nAnother CPU, "} {
+	for _, want := range []string{"| Replay |", "| Replicated publish by key, 100 shards † |", "| Margay, one shard |", "Rows marked †", "\nAnother CPU, "} {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("the page lacks %q:\n%s", want, &page)
 		}

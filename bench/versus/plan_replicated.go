@@ -34,7 +34,7 @@ func (p planner) replicating() []row {
 			bound{"rss_bytes", "resident memory of the largest broker", "B", 300e6}),
 		bounded("replicated-create", "Create "+shards+" replicated logs", p.Replicated("create", "-n", shards),
 			bound{"create_cpu_ratio", "CPU of all servers, relative to the first tenth of the logs", "times", 12}),
-		p.plannedChange("move", "Six moves of a leader's copy", idle),
+		p.plannedChange("move", "Six moves of a leader's replica", idle),
 		p.plannedChange("restart", "Two rolling restarts", idle),
 		p.rebuild("quic", mib, idle),
 		p.rebuild("tls", mib, idle),

@@ -221,7 +221,7 @@ func ErrScattered(consequence string) *code.Error {
 		"see `margay key-placement --help`", consequence, ScatterRemedy)
 }
 
-// ErrKeysMoved is like [ErrScattered] for a stream with added shards.
+// ErrKeysMoved is like [ErrScattered] for a log with added shards.
 func ErrKeysMoved(consequence string) *code.Error {
-	return code.New(code.Unsupported, "shards were added to this stream, so a key can have records in several of them: %s", consequence)
+	return code.New(code.Unsupported, "shards were added to this log, so a key can have records in several of them: %s", consequence)
 }

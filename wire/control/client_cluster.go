@@ -22,7 +22,7 @@ type NodeDocument struct {
 	Name           string    `json:"name"`
 	State          string    `json:"state" enum:"up,down"`
 	Reason         string    `json:"reason,omitempty" doc:"What is wrong with the broker, if anything"`
-	Draining       bool      `json:"draining,omitempty" doc:"The broker gives up its copies and receives no new ones"`
+	Draining       bool      `json:"draining,omitempty" doc:"The broker gives up its replicas and receives no new ones"`
 	Voter          bool      `json:"voter,omitempty" doc:"The node has a vote on the replicated catalog"`
 	Address        string    `json:"address" doc:"Where clients connect"`
 	PeerAddress    string    `json:"peer_address,omitempty" doc:"Where other brokers connect"`
@@ -30,7 +30,7 @@ type NodeDocument struct {
 	Rack           string    `json:"rack,omitempty"`
 	Version        string    `json:"version,omitempty"`
 	Leads          int       `json:"leads" doc:"Shards that the broker leads"`
-	Copies         int       `json:"copies" doc:"Shards that the broker holds a copy of"`
+	Copies         int       `json:"copies" doc:"Shards that the broker holds a replica of"`
 	Unreachable    []string  `json:"unreachable,omitempty" doc:"Brokers that do not respond to this one"`
 	ClockSkewMS    int64     `json:"clock_skew_ms" doc:"How far the broker's clock is ahead of the control plane's"`
 	LastSeen       time.Time `json:"last_seen,omitzero" doc:"Time of the latest heartbeat"`
@@ -52,7 +52,7 @@ type ShardDocument struct {
 	Leader     string   `json:"leader" doc:"Empty if the shard has no leader"`
 	Generation uint64   `json:"generation" doc:"Leader epoch; rises with every change of leader"`
 	Replicas   []string `json:"replicas" doc:"Brokers that the shard is placed on"`
-	Lost       []string `json:"lost,omitempty" doc:"Replicas that lost their copy"`
+	Lost       []string `json:"lost,omitempty" doc:"Brokers that lost their replica"`
 	Lagging    []string `json:"lagging,omitempty" doc:"Replicas that are unreachable or catching up"`
 	State      string   `json:"state" enum:"online,under-replicated,opening,electing,unavailable"`
 	Reason     string   `json:"reason,omitempty" doc:"Why the shard is not online"`
@@ -193,9 +193,9 @@ type MoveDocument struct {
 
 // MoveRequest asks to move one copy of a shard, its leadership, or both.
 type MoveRequest struct {
-	From   string `json:"from,omitempty" doc:"Broker that gives up its copy; optional if the shard has one copy"`
-	To     string `json:"to,omitempty" doc:"Broker that receives the copy"`
-	Leader string `json:"leader,omitempty" doc:"Broker that should lead; it must hold a copy after the move"`
+	From   string `json:"from,omitempty" doc:"Broker that gives up its replica; optional if the shard has one replica"`
+	To     string `json:"to,omitempty" doc:"Broker that receives the replica"`
+	Leader string `json:"leader,omitempty" doc:"Broker that should lead; it must hold a replica after the move"`
 }
 
 // Drain is the progress of emptying a broker.
@@ -216,8 +216,8 @@ type PromoteRequest struct {
 type Promotion struct {
 	Log       string   `json:"log" doc:"Full name of the log"`
 	Shard     uint32   `json:"shard"`
-	Node      string   `json:"node" doc:"Broker whose copy becomes the shard"`
-	Abandoned []string `json:"abandoned,omitempty" doc:"Brokers whose copies no longer count"`
+	Node      string   `json:"node" doc:"Broker whose replica becomes the shard"`
+	Abandoned []string `json:"abandoned,omitempty" doc:"Brokers whose replicas no longer count"`
 	Loses     string   `json:"loses" doc:"Which acknowledged records are lost"`
 	Applied   bool     `json:"applied" doc:"False if the promotion was only described"`
 }

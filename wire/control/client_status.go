@@ -115,7 +115,7 @@ type StatusDisk struct {
 	FreeBytes    uint64 `json:"free_bytes"`
 	ReserveBytes uint64 `json:"reserve_bytes" doc:"Free space below which records are refused"`
 	Full         bool   `json:"full"`
-	LostEntries  int    `json:"lost_entries,omitempty" doc:"Copies and tails in lost/, which may hold acknowledged records"`
+	LostEntries  int    `json:"lost_entries,omitempty" doc:"Replicas and tails in lost/, which may hold acknowledged records"`
 	LostBytes    int64  `json:"lost_bytes,omitempty" doc:"Their total size"`
 }
 

@@ -164,7 +164,7 @@ type RecoverRequest struct {
 	Partitioner string `json:"partitioner,omitempty" doc:"If the store has no settings: the hash that maps keys to shards"`
 
 	Histories  []string `json:"histories,omitempty" maxItems:"1025" doc:"For shards with several histories: their ids, and newest or longest for the others"`
-	AcceptLoss bool     `json:"accept_loss,omitempty" doc:"Go on without missing or damaged objects, and without copies that are damaged or down"`
+	AcceptLoss bool     `json:"accept_loss,omitempty" doc:"Go on without missing or damaged objects, and without replicas that are damaged or down"`
 	DryRun     bool     `json:"dry_run,omitempty" doc:"Only describe the recovery"`
 }
 

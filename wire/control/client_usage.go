@@ -37,7 +37,7 @@ type Measurement struct {
 // LogUsage is the size and traffic of a log. A figure is nil if it is unknown or does not apply.
 type LogUsage struct {
 	Measurement
-	Bytes     *int64    `json:"bytes,omitempty" doc:"Size of one copy's segments"`
+	Bytes     *int64    `json:"bytes,omitempty" doc:"Size of one replica's segments"`
 	LiveBytes *int64    `json:"live_bytes,omitempty" doc:"Estimated size of the records that are still needed; what the stored_bytes quota counts"`
 	Records   *int64    `json:"records,omitempty" doc:"Retained records. In a cache or queue, an estimate that includes those awaiting compaction"`
 	Keys      *int64    `json:"keys,omitempty" doc:"Keys of a cache"`

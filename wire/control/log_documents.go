@@ -11,7 +11,7 @@ import (
 type LogSpec struct {
 	Name          string    `json:"name" doc:"Name within the namespace: [a-z0-9][a-z0-9._-]{0,63}" example:"orders"`
 	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; only a stream or queue on disk can get more later. Default 1"`
-	Replicas      *int      `json:"replicas,omitempty" doc:"Copies of each shard: 1 to 7, at most one per broker. Default 3 with three or more brokers, otherwise 1"`
+	Replicas      *int      `json:"replicas,omitempty" doc:"Replicas of each shard: 1 to 7, at most one per broker. Default 3 with three or more brokers, otherwise 1"`
 	Ack           *string   `json:"ack,omitempty" doc:"When a record is committed: leader or quorum. Default quorum"`
 	MinAck        *string   `json:"min_ack,omitempty" doc:"The weakest acknowledgement that a publish may request: none, leader or quorum. Default none, or the ack rule if replicated"`
 	Fsync         *string   `json:"fsync,omitempty" doc:"When an append is flushed: always, interval or never. Default always"`
@@ -49,7 +49,7 @@ type LogSpec struct {
 // cannot change; it is included so that a different value is refused with the reason.
 type LogPatch struct {
 	Shards        *int      `json:"shards,omitempty" doc:"Can only rise, up to 1024, and only for a stream or queue on disk without keep newest. Needs move_keys, and for a queue format version 10. New shards start empty"`
-	Replicas      *int      `json:"replicas,omitempty" doc:"1 to 7, at most one per broker; copies are added or removed in the background"`
+	Replicas      *int      `json:"replicas,omitempty" doc:"1 to 7, at most one per broker; replicas are added or removed in the background"`
 	Storage       *string   `json:"storage,omitempty" doc:"Cannot change"`
 	Ack           *string   `json:"ack,omitempty" doc:"leader or quorum"`
 	MinAck        *string   `json:"min_ack,omitempty" doc:"none, leader or quorum"`
@@ -81,7 +81,7 @@ type LogPatch struct {
 	LocalMaxBytes *int64    `json:"local_max_bytes,omitempty" doc:"With tiered: per shard; 0: no limit. Raising it brings no segments back"`
 
 	Partitioner *string `json:"partitioner,omitempty" doc:"xxh64 or murmur2. Can change only while a log of one shard gets more"`
-	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so a key's order and a group's key limits do not hold across the change. Conditions, counters, watches and a named producer's records with a key are refused permanently. Order, priorities, atomic batches and AckAndPublish work only within a shard, a message's id needs its shard, and the shards divide a group's throttle"`
+	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so a key's order and a group's key limits do not hold across the change. Conditions, counters, touches, watches and a named producer's records with a key are refused permanently. A get by key can be refused once old records are deleted, and a repeated margay log replay duplicates records. Order, priorities, atomic batches and AckAndPublish work only within a shard, a message's id needs its shard, and the shards divide a group's throttle"`
 
 	SkipPast *uint64 `json:"skip_past,omitempty" doc:"With keep newest. Sent by margay log replay: the highest version of the log that it copies. Every shard permanently skips past that and past the time in microseconds, so that no version of that log is used again"`
 }

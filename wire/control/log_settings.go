@@ -58,7 +58,7 @@ func LogSettings() []LogSetting {
 		},
 		{
 			Name: "replicas", Type: SettingNumber, Min: 1, Max: MaxReplicas, Change: ChangeLasting,
-			Help:        "number of copies of each shard, each on a different broker",
+			Help:        "number of replicas of each shard, each on a different broker",
 			DefaultRule: "3 with three or more brokers, otherwise 1",
 			defaultOf:   func(l *Log) any { return max(l.Replicas, 1) }, // a log does not know the number of brokers
 			Lowering:    "deletes copies, so that each shard has only %v",

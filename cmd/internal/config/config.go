@@ -73,7 +73,7 @@ type Storage struct {
 	FlushSlots  int  `yaml:"flush_slots" default:"16" min:"1" max:"1024" doc:"Maximum number of concurrent flushes (fsync) across all shards"`
 	SealedFiles int  `yaml:"sealed_files" default:"0" min:"0" max:"65536" doc:"Number of older segment files kept open for readers; 0 means an eighth of the file descriptor limit, up to 256"`
 	GroupMemory Size `yaml:"group_memory" default:"256MiB" min:"1MiB" doc:"Memory for the consumer groups of all shards; when it runs low, groups load fewer messages ahead"`
-	KeyMemory   Size `yaml:"key_memory" default:"1GiB" min:"1MiB" doc:"Memory budget for the key indexes of all shards, at about 120 bytes plus the key for each entry. At the limit, new keys are refused, as are reads by key from logs that keep all records"`
+	KeyMemory   Size `yaml:"key_memory" default:"1GiB" min:"1MiB" doc:"Memory budget for the key indexes of all shards, at about 83 bytes plus the key for each entry. At the limit, new keys are refused, as are reads by key from logs that keep all records"`
 
 	ScrubRate     Size     `yaml:"scrub_rate" default:"8MiB" doc:"Bytes per second that the scrub rereads to find damaged replicas; 0 turns it off"`
 	ScrubInterval Duration `yaml:"scrub_interval" default:"1d" min:"100ms" doc:"Pause between two passes of the scrub; the first begins at most 10m after a start"`

@@ -901,7 +901,7 @@ export interface Usage {
    */
   backlog_bytes?: number;
   /**
-   * Size of one copy's segments
+   * Size of one replica's segments
    */
   bytes?: number;
   /**
@@ -1044,11 +1044,11 @@ export interface Broker {
    */
   control_address?: string;
   /**
-   * Shards that the broker holds a copy of
+   * Shards that the broker holds a replica of
    */
   copies: number;
   /**
-   * The broker gives up its copies and receives no new ones
+   * The broker gives up its replicas and receives no new ones
    */
   draining?: boolean;
   /**
@@ -1151,7 +1151,7 @@ export interface Shard {
    */
   log: string;
   /**
-   * Replicas that lost their copy
+   * Brokers that lost their replica
    */
   lost?: string[];
   /**
@@ -1817,7 +1817,7 @@ export interface StatusDisk {
    */
   lost_bytes?: number;
   /**
-   * Copies and tails in lost/, which may hold acknowledged records
+   * Replicas and tails in lost/, which may hold acknowledged records
    */
   lost_entries?: number;
   /**
