@@ -178,6 +178,9 @@ func (s *Groups) Holder() string {
 	for _, name := range slices.Sorted(maps.Keys(s.groups.byName)) {
 		g := s.groups.byName[name]
 		unsettled, dead := g.backlogSize(), uint64(len(g.dead))
+		if g.settings.Paused {
+			consider(unsettled, "group %q is paused, with %d unsettled messages: resume it, or delete it", name, unsettled)
+		}
 		consider(unsettled, "group %q has %d unsettled messages: consume them, or delete the group", name, unsettled)
 		consider(dead, "group %q has %d dead letters: redrive or discard them", name, dead)
 	}

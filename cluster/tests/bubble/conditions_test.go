@@ -313,3 +313,30 @@ func TestAddedShardThatStaysClosedIsShown(t *testing.T) {
 		x.wantNoCondition()
 	})
 }
+
+func TestRefusalJustBeforeTheRemedyLeavesNoCondition(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startBrokers(t, b)
+		x.create(control.PresetCache, control.LogSpec{MaxKeys: new(int64(3))})
+		cache := x.Connect().Cache("s")
+		repeatUntilRefused(t, code.TooMany, func(ctx context.Context, i int) error {
+			_, err := cache.Put(ctx, fmt.Sprint("k", i), []byte("v"))
+			return err
+		})
+		must(cache.DeletePrefix(t.Context(), "k0"))(t) // before the next heartbeat
+		x.wantNoCondition()
+	})
+}
+
+func TestFullQueueNamesItsPausedGroup(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startBrokers(t, b)
+		x.create(control.PresetQueue, control.LogSpec{MaxBytes: new(int64(1 << 20))})
+		c := x.Connect(client.WithCompression(client.NoCompression))
+		g := c.Queue("s").Group("g")
+		must(0, g.Ensure(t.Context(), client.GroupConfig{}))(t)
+		must(0, g.Pause(t.Context()))(t)
+		fillWithRecords(x, c)
+		x.wantCondition(control.ConditionQueueFull, "resume it")
+	})
+}

@@ -55,10 +55,19 @@ func (s *Shard) noteRefusal(err *code.Error) {
 	case err == nil:
 	case err.Code == code.ProducersFull:
 		s.conditions.producers.Store(&refusal{err.Message, s.Now()})
-	case err.Code == code.TooMany:
+	case err.Code != code.TooMany:
+	case s.atMaxKeys(), s.dedupIDsCrowded(): // they have conditions of their own, which end with the remedy
+	default:
 		s.conditions.limit.Store(&refusal{err.Message, s.Now()})
 	}
 }
+
+func (s *Shard) atMaxKeys() bool {
+	limit, keys := s.describer.Settings.Load().MaxKeys, s.view.Load().Keys
+	return limit > 0 && keys != nil && int64(keys.Len()) >= limit
+}
+
+func (s *Shard) dedupIDsCrowded() bool { return s.dedups.crowdedUntil.Load() > s.Now() }
 
 // NeedsExamination reports whether [Shard.Examine] could change the conditions. It is false for an idle shard,
 // so that the status wakes none.
@@ -109,14 +118,15 @@ func (s *Shard) Conditions(isReading func(cursor string) bool) (all []brokerapi.
 			add(name, "shard %d has just refused a request: %s", s.Ref.Shard, r.message)
 		}
 	}
-	if limit := s.describer.Settings.Load().MaxKeys; limit > 0 && v.Keys != nil && int64(v.Keys.Len()) >= limit {
-		add(control.ConditionMaxKeys, "the cache refuses new keys: shard %d has reached max_keys (%d); delete keys, or raise max_keys", s.Ref.Shard, limit)
+	if s.atMaxKeys() {
+		add(control.ConditionMaxKeys, "the cache refuses new keys: shard %d has reached max_keys (%d); delete keys, or raise max_keys",
+			s.Ref.Shard, s.describer.Settings.Load().MaxKeys)
 	}
-	if s.dedups.crowdedUntil.Load() > now {
+	if s.dedupIDsCrowded() {
 		add(control.ConditionDedupIDs, "the dedup ids of shard %d are near their limit, at which it refuses new ones: "+
 			"raise max_dedup_ids, or shorten dedup_window", s.Ref.Shard)
 	}
-	if len(all) > 0 { // both refuse with too_many, which must not outlast them as a second condition
+	if len(all) > 0 { // their first refusal can precede them, and must not outlast them as a second condition
 		w.limit.Store(nil)
 	}
 	addRefusal(control.ConditionLimitReached, w.limit.Load())

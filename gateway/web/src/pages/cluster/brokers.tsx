@@ -18,10 +18,10 @@ function Drain({ broker: { name, draining } }: { broker: Broker }) {
     <Action label={draining ? "Cancel drain" : "Drain"} run={run}>
       <p>
         {draining
-          ? `This undoes the drain's running moves, but not its finished ones, and ${name} may hold copies again. ` +
+          ? `This undoes the drain's running moves, but not its finished ones, and ${name} may hold replicas again. ` +
             "Its vote in the catalog may stay with another broker. " +
-            "A rebalance may follow, which moves copies and leaders between all brokers."
-          : `This moves every copy from ${name} to other brokers, and also its vote in the catalog if it has one.`}
+            "A rebalance may follow, which moves replicas and leaders between all brokers."
+          : `This moves every replica from ${name} to other brokers, and also its vote in the catalog if it has one.`}
       </p>
     </Action>
   );
@@ -31,7 +31,7 @@ function Rebalance() {
   const run = () => send("POST", "/v1/rebalance").then(() => "Started a rebalance");
   return (
     <Action label="Rebalance" run={run}>
-      <p>This spreads copies and leaders evenly over the brokers.</p>
+      <p>This spreads replicas and leaders evenly over the brokers.</p>
     </Action>
   );
 }
@@ -82,7 +82,7 @@ export function Brokers({ load, manage = false }: { load?: Traffic["nodes"]; man
             ),
           },
           { title: "Leads", kind: "number", cell: (b) => count(b.leads) },
-          { title: "Copies", kind: "number", cell: (b) => count(b.copies) },
+          { title: "Replicas", kind: "number", cell: (b) => count(b.copies) },
           {
             title: "Connections",
             kind: "number",
