@@ -120,7 +120,10 @@ func (f *GroupCommand) fields(c *codec) *codec {
 // ActsOnBacklog reports whether the command changes whichever messages a shard has when it arrives. Its retry must
 // spare the shards that were added since the first attempt, because they do not know its id.
 func (f *GroupCommand) ActsOnBacklog() bool {
-	return len(f.Offsets) == 0 && (f.Op == GroupSeek || f.Op == GroupReset || f.Op == GroupRedrive || f.Op == GroupDiscard)
+	if len(f.Offsets) > 0 || f.Position.Kind == PositionOffset { // an offset belongs to one shard
+		return false
+	}
+	return f.Op == GroupSeek || f.Op == GroupReset || f.Op == GroupRedrive || f.Op == GroupDiscard
 }
 
 // GroupDone is the response to [GroupCommand].

@@ -140,6 +140,16 @@ func TestCommandReportsTheShardsThatExistAfterItsCommit(t *testing.T) {
 	}
 }
 
+func TestOnlyACommandForEveryBacklogWaitsForAnAnnouncement(t *testing.T) {
+	announced := &control.Log{Shards: 1, FirstShards: 1, NextShards: 4}
+	for kind, waits := range map[wire.PositionKind]bool{wire.PositionLatest: true, wire.PositionOffset: false} {
+		seek := &wire.GroupCommand{Op: wire.GroupSeek, Position: wire.Position{Kind: kind}}
+		if _, err := ingress.ShardsBeforeCommand(seek, announced, true); (err != nil) != waits {
+			t.Errorf("a seek to a position of kind %d got %v", kind, err)
+		}
+	}
+}
+
 // Release 0.14 can use a grown stream, and would refuse the field.
 func TestCommandInAGrownStreamReportsNoShards(t *testing.T) {
 	f, table := startAnnouncing(t)
