@@ -192,7 +192,7 @@ func (l *Log) IsQueue() bool { return l.Preset == PresetQueue || l.Keep == KeepU
 // LossOfGrowth names everything that [LogPatch.MoveKeys] consents to.
 const LossOfGrowth = "keys move to other shards, so a key's order and a group's key limits do not hold across the change. " +
 	"Conditions, counters, touches, watches and a named producer's records with a key are refused permanently. " +
-	"A get by key can be refused once old records are deleted, and a repeated `margay log replay` duplicates records. " +
+	"A get by key can be refused once old records are deleted, and a repeated margay log replay duplicates records. " +
 	"Order, priorities, atomic batches and AckAndPublish work only within a shard, a message's id needs its shard, " +
 	"and the shards divide a group's throttle"
 

@@ -8,7 +8,7 @@ import { listSome } from "./format";
 export const lossOfGrowth =
   "Keys move to other shards, so a key's order and a group's key limits do not hold across the change. " +
   "Conditions, counters, touches, watches and a named producer's records with a key are refused permanently. " +
-  "A get by key can be refused once old records are deleted, and a repeated `margay log replay` duplicates records. " +
+  "A get by key can be refused once old records are deleted, and a repeated margay log replay duplicates records. " +
   "Order, priorities, atomic batches and AckAndPublish work only within a shard, a message's id needs its shard, " +
   "and the shards divide a group's throttle. Shards cannot be removed.";
 
