@@ -52,7 +52,9 @@ func TestDirectoryHasOneNode(t *testing.T) {
 	pub := first.Connect().Publisher("one")
 	publish(t, pub, "k", "before")
 	second := process.New(t, process.Config{Data: first.Data()})
+	first.Freeze() // a running node writes in the background, which would be blamed on the second
 	wantRefusal(t, second, first.Data(), strconv.Itoa(first.PID()))
+	first.Resume()
 	if ack := publish(t, pub, "k", "after"); ack.Offset != 1 {
 		t.Errorf("the first node's next record is at offset %d, want 1", ack.Offset)
 	}
