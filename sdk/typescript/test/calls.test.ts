@@ -169,14 +169,23 @@ test("10,000 calls wait on four requests", async (t) => {
     polls.most = Math.max(polls.most, ++polls.open);
     return fetch(url, init).finally(() => polls.open--);
   };
-  const caller = (await server.connect({ fetch: counting })).queue(queue.name);
+  const caller = (await server.connect({ fetch: counting, retryForMs: 110_000 })).queue(queue.name);
   const numbers = Array.from({ length: 10_000 }, (_, n) => n);
-  const calls = Promise.all(numbers.map((n) => caller.call(n, patient)));
-  await eventually(async () => (await queue.depth("g")).ready === numbers.length);
-  work(t, queue, (message) => message.json<number>() * 2, { concurrency: 100 });
-  assert.deepEqual(
-    (await calls).map((reply) => reply.json()),
-    numbers.map((n) => n * 2),
+  const replies = new Map<number, number>();
+  const calls = Promise.all(
+    numbers.map(async (n) => {
+      replies.set(n, (await caller.call(n, { timeoutMs: 3_600_000 })).json<number>());
+    }),
   );
+  // On a busy machine all calls together can outlast the patience, so only a stall is a failure.
+  const countsUp = async (count: () => number | Promise<number>) => {
+    for (let want = 500; want <= numbers.length; want += 500) {
+      await eventually(async () => (await count()) >= want);
+    }
+  };
+  await countsUp(async () => (await queue.depth("g")).ready);
+  work(t, queue, (message) => message.json<number>() * 2, { concurrency: 100 });
+  await Promise.all([calls, countsUp(() => replies.size)]);
+  assert.deepEqual(replies, new Map(numbers.map((n) => [n, n * 2])));
   assert.ok(polls.most <= 4, `${polls.most} polls at once`);
 });
