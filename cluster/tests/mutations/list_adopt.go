@@ -30,7 +30,7 @@ func adoptionRules() []mutation {
 			old:  "case info.NextShards != 0 && clustered: // the announced shards may have adopted",
 			new:  "case false: //",
 
-			caught: by("cluster/tests/sim", "TestGrowingQueueKeepsItsGroupsAndJobs"),
+			caught: by("broker/ingress", "TestCommandReportsTheShardsThatExistAfterItsCommit"),
 		},
 		{
 			name: "adoption-repeat-a-seek-in-later-shards",

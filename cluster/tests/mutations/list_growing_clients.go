@@ -12,9 +12,9 @@ func growingClientRules() []mutation {
 			caught: by(bubble, "TestGroupCommandReachesShardsThatWereAddedMeanwhile"),
 		},
 		{
-			name: "growth-repeat-names-no-group", why: "The retry of a deletion would delete a recreated group in the added shards.",
-			file: groups, old: "repeat.GroupID = result.GroupID", new: "repeat.GroupID = 0",
-			caught: by(bubble, "TestRepeatedDeletionSparesARecreatedGroupInAddedShards"),
+			name: "growth-delete-by-name-alone", why: "The retry of a refused deletion would delete a later group in the added shards.",
+			file: groups, old: "if f.GroupID != 0 {", new: "if true {",
+			caught: by(bubble, "TestRepeatedRefusedDeletionSparesALaterGroupInAddedShards"),
 		},
 		{
 			name: "growth-schedules-hash-over-all-shards", why: "A name could get a second schedule, and each tick would run twice.",
