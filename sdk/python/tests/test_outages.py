@@ -9,6 +9,7 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -17,7 +18,7 @@ from harness import PATIENCE, Proxy, Server, eventually
 from stand_ins import Serve, problem, response, text
 
 import margay
-from margay import MargayError
+from margay import MargayError, _dial, _names
 
 
 class SoftTimeLimitExceeded(Exception):
@@ -209,3 +210,21 @@ def test_dial_passes_dead_addresses(
         began = time.monotonic()
         assert text(connect(url=resolver.url, allow_plain=True, timeout=PATIENCE)) == "v"
         assert time.monotonic() - began < PATIENCE
+
+
+def test_blocked_event_loop_does_not_time_out_a_dial(monkeypatch: pytest.MonkeyPatch) -> None:
+    now = 0.0
+    monkeypatch.setattr(_dial, "time", SimpleNamespace(monotonic=lambda: now))
+    connect = _dial._connect
+
+    async def connect_after_a_stall(endpoint: _names.Endpoint) -> socket.socket:
+        nonlocal now
+        now += 60  # other tasks have held the loop for a minute
+        await asyncio.sleep(2 * _dial._STAGGER)  # so that the dial checks its deadline first
+        return await connect(endpoint)
+
+    monkeypatch.setattr(_dial, "_connect", connect_after_a_stall)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        host, port = listener.getsockname()
+        with asyncio.run(_dial.dial_async(host, port, PATIENCE)) as sock:
+            assert sock.getpeername() == (host, port)

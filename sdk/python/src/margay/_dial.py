@@ -78,6 +78,10 @@ class _Plan:
             return []
         return self._lookup.result()
 
+    def waited(self, seconds: float) -> None:
+        """Extends the deadline if a pause took longer than asked, which is not the host's fault."""
+        self._end += max(seconds - self.pause, 0)
+
     def failed(self, error: OSError) -> None:
         self._error = self._error or error
         self._running -= 1
@@ -134,9 +138,11 @@ async def dial_async(host: str, port: int, timeout: float) -> socket.socket:
             if not running:
                 await asyncio.sleep(plan.pause)
                 continue
+            began = time.monotonic()
             done, _ = await asyncio.wait(
                 running, timeout=plan.pause, return_when=asyncio.FIRST_COMPLETED
             )
+            plan.waited(time.monotonic() - began)  # the application's tasks may block the loop
             for task in done:
                 running.remove(task)
                 try:
