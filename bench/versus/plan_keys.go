@@ -149,7 +149,8 @@ func (p planner) manyKeys() row {
 		bound{"disk_ratio", "peak disk use over 3,000,000 overwrites, relative to live data", "times", 3},
 		bound{"reclaim_p99_ratio", "put p99 during compaction, relative to quiet", "times", 3},
 		bound{"expiry_p99_ratio", "put p99 while 200,000 keys expire, relative to quiet", "times", 2})
-	r.Note = "Put latency is timed for 10 s at 20,000 puts a second, from each put's scheduled time."
+	r.Note = "Put latency is timed for 10 s at 20,000 puts a second, from each put's scheduled time." +
+		" One stall can set the quiet period's p99, and then gives a ratio below 1."
 	return r
 }
 

@@ -9,14 +9,8 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-const (
-	// clientHeap names an extra value: the largest live heap of the processor's process.
-	clientHeap = "client_heap_bytes"
-
-	processorNote = "Each JSON event updates its key's totals and yields one output record. All logs have three shards and three " +
-		"replicas. Each run checks every output, and Margay's also its stored states."
-	franzNote = " franz-go commits one transaction for each poll, over plain TCP. Its state is in memory only, while Margay's is durable."
-)
+// clientHeap names an extra value: the largest live heap of the processor's process.
+const clientHeap = "client_heap_bytes"
 
 // processing returns the rows of exactly-once processing.
 func (p planner) processing() []row {
@@ -50,7 +44,10 @@ func (p planner) processorBacklog() row {
 	args := []string{"-keys", "10000", "-events", p.events(200_000)}
 	r := named(table.Row{
 		ID: id, What: "Process a backlog exactly once, 10,000 keys",
-		Note: processorNote + franzNote + " The time runs from the first handled event until the last output is committed.",
+		Note: "Each JSON event updates its key's totals and yields one output record. All logs have three shards and three " +
+			"replicas. Each run checks every output, and Margay's also its stored states. franz-go commits one transaction for " +
+			"each poll, over plain TCP. Its state is in memory only, while Margay's is durable. A backlog's time runs from the " +
+			"first handled event until the last output is committed.",
 		Claims: []table.Claim{
 			claim(id, mq, "franz-500", "QUIC over polls of 500", 2),
 			claim(id, mt, "franz-500", "TLS over polls of 500", 2),
@@ -75,7 +72,7 @@ func (p planner) processorLatency() row {
 	}
 	return named(table.Row{
 		ID: id, What: "Process exactly once at 1,000 events a second: median latency",
-		Note:   processorNote + franzNote + " The time runs from when an event is due until a consumer has its committed output.",
+		Note:   "Latency runs from when an event is due until a consumer has its committed output.",
 		Claims: []table.Claim{atMost(id, mq, "franz-500", "QUIC over polls of 500", 0.5), atMost(id, mt, "franz-500", "TLS over polls of 500", 0.5)},
 	}, cells...)
 }
@@ -84,7 +81,7 @@ func (p planner) processorKeys() row {
 	const id = "processor-keys"
 	r := table.Row{
 		ID: id, What: "Process a backlog exactly once: the time for ten times the keys",
-		Note: processorNote + " The client uses QUIC. Its memory is the largest live heap that a collection has found.",
+		Note: "In the row with ten times the keys, the client uses QUIC. Its memory is the largest live heap that a collection has found.",
 		Claims: []table.Claim{
 			atMost(id, "many", "few", "ten times the keys", 10),
 			atMost(id, "many", "few-short", "ten times the keys and the events", 10),

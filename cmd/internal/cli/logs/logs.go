@@ -39,7 +39,7 @@ func streams() collection {
 		preset: control.PresetStream, name: "orders",
 		created:    [2]string{"orders --shards 4 --max-age 7d", "metrics --fsync interval --max-bytes 10GiB"},
 		changed:    "--max-age 30d",
-		oneShard:   "on two cores, one replicated shard takes about 320,000 small records a second, and more shards help only on more brokers or cores",
+		oneShard:   "on two cores, one replicated shard takes about 250,000 small records a second, and more shards help only on more brokers or cores",
 		boundNames: []string{"MAX AGE", "MAX BYTES"},
 		bounds: func(d *control.LogDocument) []string {
 			return []string{limit(d.MaxAge), limitBytes(d.MaxBytes)}
@@ -53,7 +53,7 @@ func caches() collection {
 		created: [2]string{"sessions --shards 4 --ttl 30m", "flags --max-keys 10000"},
 		changed: "--ttl 1h",
 		oneShard: "one shard holds about ten million short keys in a broker's default 1 GiB of index, and on two cores takes " +
-			"about 40,000 replicated puts a second",
+			"about 30,000 replicated puts a second",
 		garbage:    "replaced, deleted and expired values",
 		boundNames: []string{"MAX KEYS", "TTL"},
 		bounds:     func(d *control.LogDocument) []string { return []string{maxKeys(d), ttl(d)} },
@@ -65,7 +65,7 @@ func queues() collection {
 		preset: control.PresetQueue, name: "emails",
 		created: [2]string{"emails --shards 4", "jobs --max-bytes 10GiB"},
 		garbage: "settled messages",
-		oneShard: "on two cores, one replicated shard takes about 320,000 small messages a second or delivers 390,000, " +
+		oneShard: "on two cores, one replicated shard takes about 250,000 small messages a second or delivers 270,000, " +
 			"and more shards help only on more brokers or cores",
 		changed:    "--max-age 30d",
 		boundNames: []string{"MAX AGE", "MAX BYTES"},
