@@ -108,6 +108,13 @@ test("an aborted call has its id", async () => {
   await assert.rejects(caller.call("v", { ...patient, signal: stop.signal }), expected);
 });
 
+test("a push that the gateway cancels is not the call's timeout", async () => {
+  const problem = { status: 499, code: "cancelled", class: "unknown", detail: "the gateway stops" };
+  const cancelling: typeof fetch = async () => Response.json(problem, { status: 499 });
+  const queue = (await server.connect({ fetch: cancelling, retryForMs: 0 })).queue("q");
+  await assert.rejects(queue.call("v", patient), { code: "cancelled", message: /gateway stops/ });
+});
+
 test("a call needs one group", async (t) => {
   const queue = client.queue(newName());
   await queue.create();
