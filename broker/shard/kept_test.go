@@ -3,6 +3,7 @@
 package shard_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -154,6 +155,9 @@ func TestFreedKeptProducerRepeatsNoBatch(t *testing.T) {
 		l.wantKeptStored(stateB, 8, 5, 0)
 		l.forgetKept(stateA)
 		restart(l)
+		if live := l.core.KeptStates(); !slices.Equal(live, []batch.LogID{stateB}) {
+			t.Errorf("the states with live producers are %v, want only %v", live, stateB)
+		}
 		l.wantKeptLast(7, 9)
 		l.wantKeptLast(8, 5)
 		l.wantKeptMismatch(7, 5, 0, 9)

@@ -131,7 +131,12 @@ func TestExpiredKeysRoundTrip(t *testing.T) {
 // cannot be sliced.
 func TestOnlyLeadersCreateLeaderBatches(t *testing.T) {
 	old := relocated(t, batch.None, batch.Carried{Record: fullRecord(), Offset: 1})
-	for name, b := range map[string]batch.Batch{"carried": old, "expired": batch.BuildExpired([][]byte{{1}}, 0)} {
+	for name, b := range map[string]batch.Batch{
+		"carried": old,
+		// AttrOrigins alone would refuse the batch above.
+		"carried without origins": relocatedWithoutOrigin(t, batch.Carried{Record: fullRecord(), Offset: 1}),
+		"expired":                 batch.BuildExpired([][]byte{{1}}, 0),
+	} {
 		if _, err := batch.CheckProduced(b, batch.Limits{}); !errors.Is(err, batch.ErrAttributes) {
 			t.Errorf("a producer's %s batch: %v", name, err)
 		}

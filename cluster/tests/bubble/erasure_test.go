@@ -222,6 +222,22 @@ func TestCompactErasesTheJournalOfAFormerReplica(t *testing.T) {
 	})
 }
 
+// No leader waits for a broker without replicas, so only its missing confirmation delays the result.
+func TestCompactWaitsForAFormerReplicaThatIsDown(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startErasing(t, b, 4, control.PresetCache, noTombstones(8))
+		x.putSecrets(4)
+		x.deleteSecrets()
+		must(x.api.DrainNode(t.Context(), "b4"))(t)
+		waitUntil(t, "the drain", func() bool { return must(x.api.DrainProgress(t.Context(), "b4"))(t).Remaining == 0 })
+		x.nodes["b4"].Kill()
+		x.wantFailure(code.Unavailable, "broker b4: it is down")
+		x.nodes["b4"].Boot()
+		must(x.compact())(t)
+		x.wantGone(secret)
+	})
+}
+
 func TestCompactOnAFullDiskLosesNothing(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x := startErasing(t, b, 3, control.PresetCache, noTombstones(1))

@@ -74,7 +74,7 @@ func erasureRules() []mutation {
 			name: "erase-without-the-word-of-every-broker",
 			why:  "A broker that is down, behind or of an earlier release would count as erased.",
 			file: "controlplane/api/dataplane.go", old: `if erased.Pending != "" {`, new: "if false {",
-			caught: by(bubble, "TestCompactNamesABrokerThatIsDown"),
+			caught: by(bubble, "TestCompactWaitsForAFormerReplicaThatIsDown"),
 		},
 		{
 			name: "erase-nothing-before-a-trimmed-start",
