@@ -326,10 +326,10 @@ func TestWritersCannotTakeTheSpaceOfARunningErasure(t *testing.T) {
 		x.leave(crampedShards * crampedShardBytes * 3 / 2)
 		x.eraseSlowly(0)
 		p := x.c.Publisher("other")
-		for range 40 { // more than the erasure leaves
-			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 64<<10)}))(t)
+		// The writer is faster than the erasure, and waits once the disk is full. It fails if the erasure cannot end.
+		for x.holds(secret, ".seg") {
+			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 512<<10)}))(t)
 		}
-		waitUntil(t, "the erasure ends", func() bool { return !x.holds(secret, ".seg") })
 		x.wantLiveValues()
 	})
 }
