@@ -84,8 +84,9 @@ export class Queue extends Log {
             return await this.#pushCall(ms, value, { ...options, signal: limit.signal });
         }
         catch (error) {
-            const late = error instanceof MargayError && error.code === "cancelled" && !signal?.aborted;
-            if (!late)
+            // A gateway can also return "cancelled", so the code alone does not show that the timer fired.
+            const late = limit.signal.aborted && !signal?.aborted;
+            if (!late || !(error instanceof MargayError) || error.code !== "cancelled")
                 throw error;
             const message = "timeout: the call's timeout ended before its push was acknowledged";
             throw Object.assign(error, { code: "timeout", message });
