@@ -110,16 +110,22 @@ func TestUpdateReturnsAnUnknownOutcome(t *testing.T) {
 
 func TestUpdateStopsRetryingAtItsDeadline(t *testing.T) {
 	runBank(t, control.CacheSpec{}, func(t *testing.T, b *bank) {
-		start := time.Now()
-		_, err := b.accounts.Update(t.Context(), "ada", func(a *account, _ bool) error {
-			a.Cents = 7
-			_, err := b.accounts.Put(t.Context(), "ada", account{})
-			return err
-		})
-		wantFailure(t, "endless conflicts", err, context.DeadlineExceeded, client.Refused)
-		if took := time.Since(start); took != client.DefaultRequestTimeout {
-			t.Errorf("Update took %v", took)
+		// The pauses are random, so the deadline sometimes falls into a request, whose outcome may then be unknown.
+		// Only a deadline in a pause returns the last conflict.
+		var err error
+		for tries := 0; tries < 10 && !errors.Is(err, client.ErrConflict); tries++ {
+			start := time.Now()
+			_, err = b.accounts.Update(t.Context(), "ada", func(a *account, _ bool) error {
+				a.Cents = 7
+				_, err := b.accounts.Put(t.Context(), "ada", account{})
+				return err
+			})
+			took := time.Since(start).Truncate(time.Second) // the function's own put can pass the deadline
+			if !errors.Is(err, context.DeadlineExceeded) || took != client.DefaultRequestTimeout {
+				t.Fatalf("Update ended after %v with %v, want its default deadline", took, err)
+			}
 		}
+		wantFailure(t, "endless conflicts", err, client.ErrConflict, client.Refused)
 		b.wantCents("ada", 0)
 	})
 }
