@@ -26,7 +26,7 @@ const (
 	tieredStream  = "history"
 	tieredSegment = 4 << 10
 	tieredValue   = 1 << 10 // size of each record's value
-	tieredRecords = 24      // number of records in one call of [extendTiered]
+	tieredRecords = 24      // number of records that [extendTiered] appends at a time
 
 	// fixtureStore stands for the store's directory in a fixture's claim.
 	fixtureStore = "/fixture-store"
@@ -74,18 +74,25 @@ func fillTiered(t *testing.T, s site) int {
 	return extendTiered(t, s, 0)
 }
 
-// extendTiered appends records, waits until the first of them have left the leader's disk, and returns the
+// extendTiered appends records until the first of them have left the leader's disk, and returns the
 // stream's new length.
+//
+// No fixed number of records is enough. A segment is many times as large as its checkpoint, which lists
+// the uploads so far. The newest sealed segment also stays while the open one is below the local limit.
 func extendTiered(t *testing.T, s site, length int) int {
 	t.Helper()
 	conn := s.connect(t)
 	defer conn.Close()
 	p := conn.Publisher(tieredStream)
-	for range tieredRecords {
-		_, err := p.Publish(within(t), tieredRecord(length))
-		must(t, err)
-		length++
+	first := length
+	extend := func() {
+		for range tieredRecords {
+			_, err := p.Publish(within(t), tieredRecord(length))
+			must(t, err)
+			length++
+		}
 	}
+	extend()
 	api := s.control(t)
 	var u *control.LogUsage
 	wait := await.Poll{Every: 100 * time.Millisecond, Explain: func() string {
@@ -98,10 +105,14 @@ func extendTiered(t *testing.T, s site, length int) int {
 				u = l.Usage
 			}
 		}
-		if u == nil || u.State != control.UsageCurrent || *u.Records != int64(length) {
+		if u == nil || u.State != control.UsageCurrent || *u.Records != int64(length) || *u.BacklogBytes > 0 {
 			return false
 		}
-		return *u.BacklogBytes == 0 && *u.Bytes < tieredRecords*tieredValue*2/3
+		if *u.Bytes >= int64(length-first)*tieredValue { // the disk may still hold all new records
+			extend()
+			return false
+		}
+		return true
 	})
 	return length
 }
