@@ -191,7 +191,8 @@ func withSarama(t *testing.T, s *server, topic string) (codecs, read []string) {
 
 func withKafkaGo(t *testing.T, s *server, topic string) (codecs, read []string) {
 	t.Helper()
-	ctx, transport := within(t), &kafkago.Transport{}
+	// Each call has its own deadline, because together they take hundreds of round trips.
+	transport := &kafkago.Transport{}
 	if s.secure {
 		transport.TLS = s.tls()
 		transport.SASL = goplain.Mechanism{Username: defaultUser, Password: s.context.APIKey}
@@ -206,7 +207,7 @@ func withKafkaGo(t *testing.T, s *server, topic string) (codecs, read []string) 
 		for _, key := range keysOf(codec) {
 			messages = append(messages, kafkago.Message{Key: []byte(key), Value: []byte(key + filler)})
 		}
-		must(t, w.WriteMessages(ctx, messages...))
+		must(t, w.WriteMessages(within(t), messages...))
 		must(t, w.Close())
 	}
 	for range 2 { // the second member resumes at the commits of the first
@@ -216,11 +217,11 @@ func withKafkaGo(t *testing.T, s *server, topic string) (codecs, read []string) 
 		})
 		var messages []kafkago.Message
 		for range allRecords / 2 {
-			m, err := r.FetchMessage(ctx)
+			m, err := r.FetchMessage(within(t))
 			must(t, err)
 			read, messages = append(read, string(m.Key)+"="+string(m.Value)), append(messages, m)
 		}
-		must(t, r.CommitMessages(ctx, messages...))
+		must(t, r.CommitMessages(within(t), messages...))
 		must(t, r.Close())
 	}
 	s.expectCommitted(topic, allRecords)

@@ -113,12 +113,19 @@ func testListingOfGroupsSpansPages(t *testing.T) {
 	}
 	s.dialCoordinator()
 	s.commitForAll(names, "t")
+	cfg := s.context.Client()
+	cfg.Dial = s.dialContext
+	cfg.Timeout = patience // each page for one log reads all offsets, which takes seconds across a slow link
+	api, err := control.NewClient(cfg)
+	must(t, err)
+	defer api.Close()
 	for _, log := range []string{"", "t"} {
 		var all []control.KafkaGroup
 		eventually(t, "the listing is complete", func() bool {
-			got, incomplete, err := s.control.KafkaGroupsOf(within(t), "default", "default", log)
+			got, incomplete, err := api.KafkaGroupsOf(within(t), "default", "default", log)
+			must(t, err)
 			all = got
-			return err == nil && !incomplete
+			return !incomplete
 		})
 		if !slices.EqualFunc(all, names, func(g control.KafkaGroup, name string) bool { return g.Name == name && len(g.Offsets) == 1 }) {
 			t.Errorf("log %q: %d groups are listed, want each of %d once, with its offset", log, len(all), len(names))
