@@ -32,6 +32,16 @@ func joinRules() []mutation {
 			caught: by(raftdb, "TestOnlyLaterRequestsOfTheTermConfirmARead"),
 		},
 		{
+			name: "vote-only-for-known-voters", why: "A member that has missed a promotion would never learn of it.",
+			file: raftdb + "/transport.go", old: "			t.admitCandidate(rpc)\n", new: "",
+			caught: by(raftdb, "TestMemberVotesForAVoterThatItDoesNotKnow"),
+		},
+		{
+			name: "send-an-uncommitted-demotion", why: "Its receiver could neither stand for election nor vote for another.",
+			file: raftdb + "/voter_changes.go", old: "for !t.hasCommitted(entry.Index) {", new: "for false {",
+			caught: by(raftdb, "TestLeaderIsReplacedDuringADemotion"),
+		},
+		{
 			name: "call-a-repeated-commit-stale", why: "The store would apply the change a second time.",
 			file: raftdb + "/forward.go", old: "if err != nil || done {", new: "if err != nil {",
 			caught: by(raftdb, "TestRepeatedCommitAppliesOnce"),

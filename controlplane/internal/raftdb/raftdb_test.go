@@ -44,7 +44,7 @@ type host struct {
 type lab struct {
 	t       *testing.T
 	hosts   []*host
-	members atomic.Pointer[[]Member]
+	members atomic.Pointer[[]Member] // nil while a test changes the voters itself
 	log     lockedBuffer
 	// peers stands in for certificates. It maps each end of a connection to its [trust.Peer], by address.
 	peers sync.Map
@@ -117,6 +117,14 @@ func (l *lab) publish() {
 	l.members.Store(&members)
 }
 
+func (l *lab) listMembers(context.Context) ([]Member, error) {
+	members := l.members.Load()
+	if members == nil {
+		return nil, catalog.ErrUnavailable
+	}
+	return *members, nil
+}
+
 func (h *host) options() Options {
 	return Options{Dir: h.dir, Self: h.self, Logger: slog.New(slog.DiscardHandler), Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -137,7 +145,7 @@ func (l *lab) start(h *host) {
 	h.db.Store(db)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { db.Manage(ctx, func(context.Context) ([]Member, error) { return *l.members.Load(), nil }) })
+	running.Go(func() { db.Manage(ctx, l.listMembers) })
 	h.stop = func() {
 		h.disk.hung.Store(false)
 		cancel()

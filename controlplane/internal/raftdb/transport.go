@@ -54,6 +54,9 @@ func (t *transport) abstains() bool { return t.disk.failing() && t.canStepAside(
 // to heartbeats again. After failures, Raft itself would pause for up to ten seconds, during which the
 // member seems well but stores nothing.
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, res *raft.AppendEntriesResponse) error {
+	if !t.awaitDemotion(id, req) {
+		return raft.ErrLeadershipLost
+	}
 	for {
 		if t.sidelined() { // without heartbeats, the others hold an election
 			return errDiskUnwell
@@ -88,12 +91,16 @@ func (t *transport) awaitReturn(id raft.ServerID, to raft.ServerAddress, term ui
 	return false
 }
 
-func (t *transport) replicatesTo(id raft.ServerID, to raft.ServerAddress, term uint64) bool {
+func (t *transport) leads(term uint64) bool {
 	r := t.raft.Load()
-	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term {
+	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
+}
+
+func (t *transport) replicatesTo(id raft.ServerID, to raft.ServerAddress, term uint64) bool {
+	if !t.leads(term) {
 		return false
 	}
-	server, _ := find(r.GetConfiguration().Configuration().Servers, string(id))
+	server, _ := find(t.raft.Load().GetConfiguration().Configuration().Servers, string(id))
 	return server.Address == to
 }
 
@@ -126,6 +133,7 @@ func (t *transport) relay() {
 	for {
 		select {
 		case rpc := <-t.followers.Consumer():
+			t.admitCandidate(rpc)
 			t.deliver(rpc)
 		case <-t.closed:
 			return
