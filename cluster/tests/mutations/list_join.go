@@ -38,8 +38,13 @@ func joinRules() []mutation {
 		},
 		{
 			name: "send-an-uncommitted-demotion", why: "Its receiver could neither stand for election nor vote for another.",
-			file: raftdb + "/voter_changes.go", old: "for !t.hasCommitted(entry.Index) {", new: "for false {",
+			file: raftdb + "/voter_changes.go", old: "if len(req.Entries) == 0 {", new: "if true {",
 			caught: by(raftdb, "TestLeaderIsReplacedDuringADemotion"),
+		},
+		{
+			name: "send-uncommitted-entries-without-a-vote", why: "A later list of voters may need that member's vote.",
+			file: raftdb + "/voter_changes.go", old: "if !votes {", new: "if !votes && false {",
+			caught: by(raftdb, "TestMemberWithoutAVoteStoresOnlyCommittedEntries"),
 		},
 		{
 			name: "call-a-repeated-commit-stale", why: "The store would apply the change a second time.",

@@ -14,7 +14,7 @@ var errDiskUnwell = errors.New("the disk of this node's copy of the catalog hang
 
 // transport is Raft's transport. It withholds the messages that would keep a member with a bad disk in
 // the lead, and avoids two of the library's habits: its long backoff, and changing the term from two
-// goroutines.
+// goroutines. [transport.admitCandidate] and [transport.awaitSendable] protect changes of the voters.
 type transport struct {
 	*followers
 	disk   *disk
@@ -54,7 +54,7 @@ func (t *transport) abstains() bool { return t.disk.failing() && t.canStepAside(
 // to heartbeats again. After failures, Raft itself would pause for up to ten seconds, during which the
 // member seems well but stores nothing.
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, res *raft.AppendEntriesResponse) error {
-	if !t.awaitDemotion(id, req) {
+	if !t.awaitSendable(id, req) {
 		return raft.ErrLeadershipLost
 	}
 	for {

@@ -9,14 +9,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// This file lets a majority elect a leader if the previous one has died during a change of the voters. The
-// library departs from Raft's dissertation (chapter 4) in two ways, and each can prevent that permanently.
+// The library refuses votes by the list of voters, and lets no member without a vote stand for
+// election. Raft's dissertation (chapter 4) does neither. If the leader dies during a change of the
+// voters, each rule can leave a majority without a leader. This file works around both.
 
-// admitCandidate makes the library judge a request for a vote without the list of voters.
+// commitPoll is the pause between two looks at the commit index.
+const commitPoll = 5 * time.Millisecond
+
+// admitCandidate replaces the id in a request for a vote with that of a known voter.
 //
-// The library refuses a candidate that has no vote in this member's list. That list may be outdated, and only
-// a leader could update it. Granting the vote is safe, because the candidate counts votes by its own list, and
-// the [gate] has refused removed members. The library uses the id for nothing else: it records a vote by address.
+// This member may have missed the candidate's promotion, and only a leader could tell it. The vote
+// is safe: voters change one at a time, so each majority of an outdated list has a member with a
+// newer log. The library still grants one vote per term, because it records the candidate's
+// address, which contains the real id.
 func (t *transport) admitCandidate(rpc raft.RPC) {
 	var header *raft.RPCHeader
 	switch req := rpc.Command.(type) {
@@ -33,36 +38,50 @@ func (t *transport) admitCandidate(rpc raft.RPC) {
 	}
 }
 
-// awaitDemotion delays a request until the entries that leave its receiver without a vote have committed. It
+// awaitSendable delays the entries for a member without a vote until they have committed. It
 // reports false once this member no longer leads in the request's term.
 //
-// If the receiver alone had such an entry, the library would not let it stand for election. With the longest
-// log, it would also refuse the others its vote, which their list still needs.
-func (t *transport) awaitDemotion(id raft.ServerID, req *raft.AppendEntriesRequest) bool {
+// Such a member could otherwise have the newest log. It would then refuse to vote for the members
+// whose lists still need its vote, and could not stand for election itself.
+func (t *transport) awaitSendable(id raft.ServerID, req *raft.AppendEntriesRequest) bool {
+	if len(req.Entries) == 0 {
+		return true
+	}
+	for t.leads(req.Term) {
+		if t.sendable(id, req) {
+			return true
+		}
+		select {
+		case <-t.closed:
+			return false
+		case <-time.After(commitPoll):
+		}
+	}
+	return false
+}
+
+// sendable reads the voters at each call, because after a promotion the commit may need the member.
+func (t *transport) sendable(id raft.ServerID, req *raft.AppendEntriesRequest) bool {
+	r := t.raft.Load()
+	committed := r.CommitIndex()
+	votes := hasVote(r.GetConfiguration().Configuration(), id)
 	for _, entry := range req.Entries {
-		// An earlier leader's entry may be followed by a promotion, so its commit may need the receiver.
-		if entry.Type != raft.LogConfiguration || entry.Term != req.Term {
+		if entry.Index <= committed {
 			continue
 		}
-		server, listed := find(raft.DecodeConfiguration(entry.Data).Servers, string(id))
-		if listed && server.Suffrage == raft.Voter {
-			continue
+		if !votes {
+			return false
 		}
-		for !t.hasCommitted(entry.Index) {
-			select {
-			case <-t.closed:
-				return false
-			case <-time.After(retryPause):
-			}
-			if !t.leads(req.Term) {
-				return false
-			}
+		// The library begins to send its own change of the voters before it reports the new list.
+		ownChange := entry.Type == raft.LogConfiguration && entry.Term == req.Term
+		if ownChange && !hasVote(raft.DecodeConfiguration(entry.Data), id) {
+			return false
 		}
 	}
 	return true
 }
 
-func (t *transport) hasCommitted(index uint64) bool {
-	r := t.raft.Load()
-	return r != nil && r.CommitIndex() >= index
+func hasVote(c raft.Configuration, id raft.ServerID) bool {
+	server, listed := find(c.Servers, string(id))
+	return listed && server.Suffrage == raft.Voter
 }

@@ -30,7 +30,14 @@ func newReplacement(t *testing.T) replacement {
 func (r replacement) commit(step action, h *host) {
 	r.await("a change of the voters", func() bool {
 		leader := r.leader()
-		return leader != nil && leader.db.Load().take(step, h.self).Error() == nil
+		if leader == nil {
+			return false
+		}
+		if leader == h { // like [nextStep], never demote the leader
+			leader.db.Load().take(handOver, r.first.self)
+			return false
+		}
+		return leader.db.Load().take(step, h.self).Error() == nil
 	})
 }
 
@@ -47,6 +54,24 @@ func TestMemberVotesForAVoterThatItDoesNotKnow(t *testing.T) {
 	r.start(r.staying) // it and the spare are two of the three voters
 	r.write(r.staying, "b")
 	r.expect(r.staying, "a", "b")
+}
+
+func TestMemberWithoutAVoteStoresOnlyCommittedEntries(t *testing.T) {
+	t.Parallel()
+	r := newReplacement(t)
+	r.write(r.first, "a")
+	r.staying.disk.full.Store(true)
+	r.leaving.disk.full.Store(true)
+	r.await("several attempts to store an entry", func() bool {
+		if leader := r.leader(); leader != nil {
+			leader.db.Load().raft.Barrier(leaderWait) // appends one
+		}
+		return r.staying.disk.refused.Load() >= 6
+	})
+	stored := r.spare.db.Load().raft.LastIndex()
+	if !slices.ContainsFunc(r.hosts, func(h *host) bool { return h.db.Load().raft.CommitIndex() >= stored }) {
+		t.Errorf("the member without a vote has stored entry %d, which has not committed", stored)
+	}
 }
 
 func TestLeaderIsReplacedDuringADemotion(t *testing.T) {
